@@ -18,8 +18,8 @@ use crate::node::Node;
 use crate::request::{BatchHandler, HandlerFn, HandlerSpec, RetryPolicy, ServedBy, success};
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
-    access, admin, assignment, catalog, clients, compat, consumer, lite, locks, lookup, pop, pull, reply,
-    retry, send, timer, topics, transaction, usage, why,
+    access, admin, assignment, catalog, clients, compat, consumer, filter, lite, locks, lookup, pop, pull,
+    reply, retry, send, timer, topics, transaction, usage, why,
 };
 
 /// Wraps a handler that responds immediately.
@@ -476,6 +476,9 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             ),
         ),
         code::ORDER_TOPIC => leader_only(Idempotent, PRODUCE, async_handler!(send::order::order_topic)),
+        code::REPORT_FILTER => {
+            leader_only(Idempotent, CONSUME, async_handler!(filter::reported::report_filter))
+        }
         // For gRPC calls that only read the tables.
         code::CHECK_PRODUCE_ACCESS => any_node(PRODUCE, PERMITTED),
         code::CHECK_CONSUME_ACCESS => any_node(CONSUME, PERMITTED),

@@ -6,6 +6,7 @@
 //! it never gets unfiltered messages.
 
 pub mod replicated;
+pub mod reported;
 pub mod watch;
 
 use std::sync::Arc;

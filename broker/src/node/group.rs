@@ -26,7 +26,7 @@ use crate::node::verified_cache::VerifiedCache;
 use crate::state::archive::ARCHIVE_SINCE;
 use crate::state::size_limits::TableBudget;
 use crate::state::{
-    BYTES_MAX, Change, LOG_START_SINCE, OffsetRow, Outcome, Pop, SetFilters, SetUser, Tables,
+    BYTES_MAX, Change, LOG_START_SINCE, OffsetRow, Outcome, Pop, ReportFilter, SetFilters, SetUser, Tables,
 };
 
 /// How long to wait for a change to be applied before reporting its outcome as unknown.
@@ -287,6 +287,14 @@ impl Group {
     pub fn reserve_space_for_pop(&self, pop: &Pop) -> Result<(), SubmitError> {
         let wanted = self.tables().pop_growth(pop);
         self.reserve_bytes(wanted)
+    }
+
+    /// Reserves space in the tables for a reported filter.
+    ///
+    /// # Errors
+    /// Returns `Refused` if the tables would exceed their size limit.
+    pub fn reserve_space_for_report(&self, effect: &ReportFilter) -> Result<(), SubmitError> {
+        self.reserve_bytes(effect.bytes())
     }
 
     /// Reserves space in the tables for a group's filters.

@@ -314,6 +314,10 @@ impl BrokerApply {
                 self.tables.write().set_filters(effect);
                 Bytes::new()
             }
+            Effect::ReportFilter(effect) => encode_outcome(
+                &Outcome::Done { changed: self.tables.write().report_filter(effect) },
+                log_index,
+            ),
             Effect::ChangeVerifications(effect) => {
                 self.tables.write().change_verifications(effect);
                 encode_outcome(&Outcome::Done { changed: true }, log_index)

@@ -13,8 +13,8 @@ use super::lite::change::ChangeLiteTopics;
 use super::verifications::ChangeVerifications;
 use super::{
     Ack, AddTopicAttribute, AdvanceLogStart, CancelDelayed, Change, ChangeLease, GiveBack, HalfEnded,
-    HalvesChecked, HashContents, LettersResent, MarkDeletion, NumberedChange, Pop, Relocate, Renew, Revive,
-    SendRange, SetFilters, SetPopMode, SetUser, SetUserAttributes, TimersCompleted,
+    HalvesChecked, HashContents, LettersResent, MarkDeletion, NumberedChange, Pop, Relocate, Renew,
+    ReportFilter, Revive, SendRange, SetFilters, SetPopMode, SetUser, SetUserAttributes, TimersCompleted,
 };
 
 /// A decoded effect.
@@ -56,6 +56,8 @@ pub enum Effect {
     SetPopMode(SetPopMode),
     /// Replaces a group's SQL92 filters.
     SetFilters(SetFilters),
+    /// Stores the filter that a gRPC push consumer has reported.
+    ReportFilter(ReportFilter),
     /// Creates, updates or deletes a user.
     SetUser(SetUser),
     /// Replaces a user's attributes.
@@ -108,6 +110,7 @@ impl Effect {
             Some(Relocate::KIND) => codec::decode(record).map(Self::Relocate),
             Some(SetPopMode::KIND) => codec::decode(record).map(Self::SetPopMode),
             Some(SetFilters::KIND) => codec::decode(record).map(Self::SetFilters),
+            Some(ReportFilter::KIND) => codec::decode(record).map(Self::ReportFilter),
             Some(SetUser::KIND) => codec::decode(record).map(Self::SetUser),
             Some(SetUserAttributes::KIND) => codec::decode(record).map(Self::SetUserAttributes),
             Some(AdvanceLogStart::KIND) => codec::decode(record).map(Self::AdvanceLogStart),

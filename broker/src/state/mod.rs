@@ -42,6 +42,7 @@ mod queue_starts;
 pub mod quota;
 mod recent_resets;
 mod relocations;
+mod reported_filters;
 mod request_modes;
 mod resent_letters;
 pub mod retention;
@@ -84,6 +85,7 @@ pub use pop_effect::{
 pub use pops::{LeaseRange, PopQueueState};
 pub use recent_resets::RecentResets;
 pub use relocations::{COPY_QUEUE, RELOCATION_SINCE, Relocate};
+pub use reported_filters::{ReportFilter, ReportedFilter};
 pub use resent_letters::{LettersResent, RESENT_LETTERS_SINCE, ResendTarget, ResentLetter};
 pub use section::SectionSink;
 pub use session_journal::{SESSION_BIT, SessionJournal, SessionWrites};

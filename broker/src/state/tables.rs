@@ -32,6 +32,7 @@ use super::properties::Properties;
 use super::queue_starts::QueueStarts;
 use super::quota::Quota;
 use super::relocations::{Relocate, Relocations};
+use super::reported_filters::{ReportFilter, ReportedFilter, ReportedFilters};
 use super::request_modes::RequestModes;
 use super::resent_letters::ResentLetters;
 use super::retention::Retention;
@@ -121,6 +122,7 @@ tables! {
     abandoned_halves: AbandonedHalves,
     resent_letters: ResentLetters,
     topic_deletions: TopicDeletions,
+    reported_filters: ReportedFilters,
 }
 
 /// The limit on the tables' total size. They live in memory, so requests that would grow them further are
@@ -241,6 +243,7 @@ impl Tables {
         self.pops.drop_group(group);
         self.returned_leases.drop_group(group);
         self.filters.drop_group(group);
+        self.reported_filters.groups.remove(group);
         changed
     }
 
@@ -504,6 +507,20 @@ impl Tables {
     /// Estimates how many bytes `effect` would add.
     pub fn filter_growth(&self, effect: &SetFilters) -> u64 {
         self.filters.growth(effect)
+    }
+
+    /// The filter that the gRPC push consumers of `group` last reported for `topic`.
+    pub fn reported_filter(&self, group: &str, topic: &str) -> Option<&ReportedFilter> {
+        self.reported_filters.groups.get(group)?.get(topic)
+    }
+
+    /// Returns whether the group and the topic exist, without which the filter is not stored.
+    pub(super) fn report_filter(&mut self, effect: &ReportFilter) -> bool {
+        let exists = self.group(&effect.group).is_some() && self.topic(&effect.topic).is_some();
+        if exists {
+            self.reported_filters.set(effect);
+        }
+        exists
     }
 
     /// The user with this name.

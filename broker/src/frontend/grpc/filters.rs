@@ -1,15 +1,16 @@
 //! The current filters of a push consumer whose SDK repeats a topic's first filter in every receive.
 //!
 //! Only its settings show a later one. If the first receive on a stream differs from them, either may be the newer, so both
-//! apply until the next settings. Without a stream, the group's subscription stands in for the settings.
+//! apply until the next settings. Without a stream, the filter that the group last reported stands in for the settings.
 
 use std::collections::BTreeMap;
 
 use grpc::messages::{FilterExpression, FilterType, SubscriptionEntry};
-use protocol::subscription::{ALL, SQL92, SubscriptionData};
+use protocol::subscription::{ALL, SQL92};
 
 use crate::filter;
 use crate::node::Node;
+use crate::state::ReportedFilter;
 
 /// By topic.
 #[derive(Default)]
@@ -39,13 +40,6 @@ impl Filters {
         self.0.contains_key(topic)
     }
 
-    /// Whether any receive needs another filter than it has.
-    pub fn has_changed(&self) -> bool {
-        self.0.values().any(|TopicFilters { first, current }| {
-            first.as_ref().zip(current.as_ref()).is_some_and(|(first, current)| first != current)
-        })
-    }
-
     /// The filter to apply in place of a receive's, unless that one is current.
     pub fn replacement(
         &mut self,
@@ -62,13 +56,20 @@ impl Filters {
     }
 }
 
-pub fn of_subscription(subscription: &SubscriptionData) -> FilterExpression {
-    let kind = if subscription.expression_type == SQL92 { FilterType::Sql } else { FilterType::Tag };
-    FilterExpression { r#type: kind.into(), expression: subscription.expression().to_owned() }
+/// The filter for a receive of a consumer whose settings this connection lacks.
+pub fn with_reported(
+    node: &Node,
+    group: &str,
+    topic: &str,
+    received: &FilterExpression,
+) -> Option<FilterExpression> {
+    let ReportedFilter { is_sql, expression } = node.group.tables().reported_filter(group, topic)?.clone();
+    let kind = if is_sql { FilterType::Sql } else { FilterType::Tag };
+    Some(union(node, received, &FilterExpression { r#type: kind.into(), expression }))
 }
 
 /// A filter that matches whatever one of the two does. An invalid one matches nothing.
-pub fn union(node: &Node, one: &FilterExpression, other: &FilterExpression) -> FilterExpression {
+fn union(node: &Node, one: &FilterExpression, other: &FilterExpression) -> FilterExpression {
     let is_valid = |filter: &FilterExpression| match filter.r#type() {
         FilterType::Sql => filter::compile(node, SQL92, &filter.expression).is_ok(),
         _ => filter::parse_tags("", &filter.expression).is_ok(),

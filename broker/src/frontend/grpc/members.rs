@@ -175,24 +175,15 @@ impl Members {
         }
     }
 
-    /// Gives a receive that still has its first filter the consumer's current one. Returns the group's subscription, if
-    /// that has stood in for the consumer's settings.
-    fn update_filter(
-        &self,
-        caller: &Caller,
-        (group, topic): (&str, &str),
-        filter: &mut FilterExpression,
-    ) -> Option<SubscriptionData> {
-        let node = &caller.node;
-        if let Some(member) = self.find(caller).iter().rfind(|member| member.filters.lock().lists(topic)) {
-            if let Some(current) = member.filters.lock().replacement(node, topic, filter) {
-                *filter = current;
-            }
-            return None;
+    /// Gives a receive that still has its first filter the consumer's current one.
+    fn update_filter(&self, caller: &Caller, group: &str, topic: &str, filter: &mut FilterExpression) {
+        let current = match self.find(caller).iter().rfind(|member| member.filters.lock().lists(topic)) {
+            Some(member) => member.filters.lock().replacement(&caller.node, topic, filter),
+            None => filters::with_reported(&caller.node, group, topic, filter),
+        };
+        if let Some(current) = current {
+            *filter = current;
         }
-        let registered = node.clients().consumers.subscription(group, topic)?.clone();
-        *filter = filters::union(node, filter, &filters::of_subscription(&registered));
-        Some(registered)
     }
 
     /// Brings a receive's filter up to date, and registers its consumer with the topic and filter, unless it already is.
@@ -207,21 +198,18 @@ impl Members {
     ) -> Result<(), Status> {
         let topic = names::topic(request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref()))?;
         let group = names::group(request.group.as_ref())?;
-        let first = request
-            .filter_expression
-            .as_mut()
-            .filter(|_| request.auto_renew && caller.sdk().keeps_first_filter);
-        let subscription = match first.and_then(|filter| self.update_filter(caller, (group, topic), filter)) {
-            Some(registered) => registered,
-            None => SubscriptionData {
-                sub_version: caller.node.now_ms() as i64,
-                ..settings::subscription_data(topic, request.filter_expression.as_ref())?
-            },
-        };
+        if let Some(filter) = &mut request.filter_expression
+            && request.auto_renew
+            && caller.sdk().keeps_first_filter
+        {
+            self.update_filter(caller, group, topic, filter);
+        }
+        let mut subscription = settings::subscription_data(topic, request.filter_expression.as_ref())?;
         let members = self.find(caller);
         if !members.is_empty() && !members.iter().any(|member| member.unlisted.lock().lacks(&subscription)) {
             return Ok(());
         }
+        subscription.sub_version = caller.node.now_ms() as i64;
         let client_type =
             if request.auto_renew { ClientType::PushConsumer } else { ClientType::SimpleConsumer };
         let consumer = settings::consumer_data(client_type, group, Vec::new())?;
@@ -348,11 +336,7 @@ impl Members {
         let members = members.values().flatten().filter_map(Weak::upgrade);
         for member in members.filter(|member| ends_all || member.has_stream) {
             let connection = member.connection().connection();
-            if is_displaced || member.has_changed_filter() {
-                connection.displace();
-            } else {
-                connection.close();
-            }
+            if is_displaced { connection.displace() } else { connection.close() }
         }
     }
 }
@@ -362,17 +346,15 @@ impl Member {
         self.unlisted.lock().client_type.get_or_insert(client_type);
     }
 
-    /// Keeps the filters in `settings` for [`Members::update_filter`].
-    pub fn record_filters(&self, settings: &Settings) {
-        let Some(PubSub::Subscription(subscription)) = &settings.pub_sub else { return };
-        if settings.client_type() == ClientType::PushConsumer && self.caller.sdk().keeps_first_filter {
+    /// Keeps the filters in `settings`, and returns true, if the client's receives may not show them.
+    pub fn record_filters(&self, settings: &Settings) -> bool {
+        let Some(PubSub::Subscription(subscription)) = &settings.pub_sub else { return false };
+        let is_needed =
+            settings.client_type() == ClientType::PushConsumer && self.caller.sdk().keeps_first_filter;
+        if is_needed {
             self.filters.lock().record(&subscription.subscriptions);
         }
-    }
-
-    /// Such a consumer's registration outlasts its stream by the grace period, because only that has its filter.
-    fn has_changed_filter(&self) -> bool {
-        self.filters.lock().has_changed()
+        is_needed
     }
 
     pub fn connection(&self) -> &Arc<LocalConnection> {
@@ -441,14 +423,6 @@ impl Member {
             beat.without_sub = listed.is_empty();
         }
         heartbeat_command(&beat)
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        if self.has_changed_filter() && self.connection().connection().is_open() {
-            self.connection().connection().displace();
-        }
     }
 }
 

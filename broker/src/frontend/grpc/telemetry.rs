@@ -24,6 +24,7 @@ use super::members::Member;
 use super::receive::notification;
 use super::{namespace, settings};
 use crate::clients::heartbeat::on_disconnect;
+use crate::filter::reported;
 use crate::pop::requests::SUBSCRIBED_AT_FIELD;
 
 /// How often the registration is renewed, and changes to the group's settings are sent to the client. The server
@@ -80,6 +81,8 @@ struct Client {
     heartbeat: HeartbeatData,
     /// The response to `settings`, once it has been sent.
     response: Option<Settings>,
+    /// Whether the filters in `settings` are yet to be replicated.
+    has_unreported_filters: bool,
 }
 
 impl Client {
@@ -140,7 +143,7 @@ impl Session {
         namespace::check_settings(caller, &settings)?;
         let mut heartbeat = settings::to_heartbeat(&caller.metadata.client_id, &settings)?;
         self.member.record_type(settings.client_type());
-        self.member.record_filters(&settings);
+        let has_unreported_filters = self.member.record_filters(&settings);
         match self.client.take() {
             // SDKs repeat their settings. The subscriptions keep their versions.
             Some(client) if client.settings.pub_sub == settings.pub_sub => heartbeat = client.heartbeat,
@@ -151,7 +154,7 @@ impl Session {
                 }
             }
         }
-        self.client = Some(Box::new(Client { settings, heartbeat, response: None }));
+        self.client = Some(Box::new(Client { settings, heartbeat, response: None, has_unreported_filters }));
         Ok(())
     }
 
@@ -190,6 +193,13 @@ impl Session {
         if !new.is_empty() {
             // Only the tables show success, because a leader of an older build ignores the request.
             self.refresh_at = Instant::now() + START_OFFSETS_INTERVAL;
+        }
+        if client.has_unreported_filters && stored.is_ok() {
+            let reported = report_filters(caller, &client.heartbeat).await;
+            if reported.as_ref().is_err_and(is_transient) {
+                self.refresh_at = Instant::now() + START_OFFSETS_INTERVAL;
+            }
+            client.has_unreported_filters = reported.is_err();
         }
         if let Err((NewSubscription { group, topic, .. }, status)) = stored
             && client.response.is_none()
@@ -292,6 +302,21 @@ async fn store_start_offsets<'a>(
         }
     }
     Ok(())
+}
+
+/// Replicates the filters that have changed. A refusal for one topic does not hold up the others.
+async fn report_filters(caller: &Caller, heartbeat: &HeartbeatData) -> Result<(), Status> {
+    let mut result = Ok(());
+    for ConsumerData { group_name, subscription_data_set, .. } in &heartbeat.consumer_data_set {
+        for subscription in subscription_data_set {
+            let Some(request) = reported::request(&caller.node, group_name, subscription) else { continue };
+            match caller.request(request).await {
+                Err(status) if is_transient(&status) => return Err(status),
+                other => result = result.and(other.map(drop)),
+            }
+        }
+    }
+    result
 }
 
 fn is_transient(status: &Status) -> bool {

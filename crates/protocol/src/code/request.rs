@@ -348,6 +348,8 @@ super::table::codes! {
     /// To the broker. A Trireme extension.
     ORDER_TOPIC = 7148,
     /// To the broker. A Trireme extension.
+    REPORT_FILTER = 7149,
+    /// To the broker. A Trireme extension.
     GET_USAGE = 7150,
     /// To the broker. A Trireme extension.
     UPDATE_USER_ATTRIBUTES = 7151,

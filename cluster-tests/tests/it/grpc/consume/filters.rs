@@ -28,10 +28,10 @@ async fn a_waiting_poll_skips_nothing_that_a_new_filter_matches() {
         only_the_settings_show_a_java_push_consumers_new_filter(&stage, "listed"),
         an_older_receive_misses_nothing(&stage, "mixed", (FilterType::Sql, "TAGS = 'b'")),
         an_older_receive_misses_nothing(&stage, "both", (FilterType::Tag, "b")),
-        a_receive_without_a_stream_gets_the_reported_filter(&stage, "moved"),
         a_simple_consumer_widens_its_filter(&stage, "simple"),
         a_remoting_consumer_widens_its_filter(&stage, "remoting"),
     );
+    a_receive_without_a_stream_gets_the_reported_filter(&stage, "moved").await;
     stage.group.cluster.finish().await.unwrap();
 }
 
@@ -108,10 +108,17 @@ async fn a_receive_without_a_stream_gets_the_reported_filter(stage: &Stage, name
     let mut stream = client.telemetry(push_settings(name, (FilterType::Tag, "b"))).await;
     stream.next().await.unwrap();
     send_tagged(&client, name, &["c", "b"]).await;
-    assert_eq!(deliveries(&collect(&client, &request, 1).await), [("b", 1)]);
+    let messages = collect(&client, &request, 1).await;
+    assert_eq!(deliveries(&messages), [("b", 1)]);
+    assert_ack(&client, name, &messages, Code::Ok).await;
     drop((stream, client));
 
-    let client = stage.connect(stage.group.leader().await, name).await;
+    let cluster = &stage.group.cluster;
+    cluster.kill_together(&cluster.members()).await.unwrap();
+    for id in cluster.members() {
+        cluster.start_node(id).await.unwrap();
+    }
+    let client = stage.connect(cluster.wait_until_idle().await, name).await;
     for _ in 0..2 {
         send_tagged(&client, name, &["c", "b"]).await;
         assert_eq!(deliveries(&collect(&client, &request, 1).await), [("b", 1)]);
