@@ -76,7 +76,7 @@ const NODE: [(Who, &str); 3] = [
          INVOKE_BROKER_TO_GET_CONSUMER_STATUS QUERY_ASSIGNMENT GET_ALL_MESSAGE_REQUEST_MODE GET_BROKER_RUNTIME_INFO
          GET_BROKER_CONFIG VIEW_BROKER_STATS_DATA GET_BROKER_HA_STATUS GET_USAGE LIST_TOPICS LIST_GROUPS LIST_CLIENTS
          DESCRIBE_TOPIC DESCRIBE_GROUP PREVIEW_RESET CREATE_NEW_TOPIC ORDER_TOPIC CHECK_PRODUCE_ACCESS
-         CHECK_CONSUME_ACCESS CHECK_ROUTE_ACCESS RELAY_HTTP_GET GET_NODE_SHARE",
+         CHECK_CONSUME_ACCESS REPORT_FILTER CHECK_ROUTE_ACCESS RELAY_HTTP_GET GET_NODE_SHARE",
     ),
     (
         Who::Admin,
@@ -445,6 +445,11 @@ async fn no_proxy_or_command_takes_a_refusal_for_success() {
         TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("networks-refused") }).await;
     let (cluster, local) = (&group.cluster, super::admin(&group.cluster, None).await);
     let proxy = cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    cluster.restart_with(0, "clientNetworks=none\nadminNetworks=none\n").await.unwrap();
+    eventually("a route", WAIT_TIMEOUT, async || local.topic_route(TOPIC).await.ok()).await;
+    assert!(!cluster.admin(&["consumerProgress"]).output().await.unwrap().status.success());
+    cluster.restart_with(0, "clientNetworks=local\nadminNetworks=local\n").await.unwrap();
+    group.leader().await;
     for topic in ["%RETRY%own", "%DLQ%own"] {
         local.call(&cluster.broker_addr(0), create_topic(topic, 1)).await.unwrap();
     }

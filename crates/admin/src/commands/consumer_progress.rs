@@ -212,7 +212,16 @@ async fn all_groups(admin: &Admin, is_classic: bool) -> anyhow::Result<Report> {
         ("diffTotal", "Waiting"),
     ]);
     let topics = admin.topics().await?;
-    for group in groups_of(&topics, is_classic) {
+    let groups = groups_of(&topics, is_classic);
+    if groups.is_empty() {
+        // Name servers list the topics for anyone, so only a node can say whether the caller may see groups.
+        for group in admin.cluster_info().await?.broker_addr_table.values() {
+            if let Some(addr) = group.leader_addr() {
+                absent::or_default(admin.group_configs_at(addr).await)?;
+            }
+        }
+    }
+    for group in groups {
         let stats = absent::or_default(admin.consume_stats(group, None).await)?;
         let (count, version_name, kind, model) = match admin.consumer_connection(group).await {
             Ok(connection) => {
