@@ -69,6 +69,9 @@ pub enum JsonLineError {
     /// A property is an array or an object.
     #[error("property {0:?} is not a string, a number or a boolean")]
     Property(String),
+    /// A property has an empty value, which clients cannot send.
+    #[error("property {0:?} is empty, and cannot be sent; remove it, or set it to null")]
+    EmptyProperty(String),
 }
 
 /// Leaves out serde's line number, which is always 1.
@@ -179,6 +182,7 @@ impl Message {
             // A number keeps its text, which a float would round or reformat.
             message = match value.get().as_bytes() {
                 b"null" => message,
+                br#""""# => return Err(JsonLineError::EmptyProperty(name)),
                 [b'"', ..] => message.with_property(name, serde_json::from_str::<String>(value.get())?),
                 [b'[' | b'{', ..] => return Err(JsonLineError::Property(name)),
                 _ => message.with_property(name, value.get()),
@@ -248,5 +252,11 @@ mod tests {
             let line = format!(r#"{{"body":"x","properties":{{"n": {number} }}}}"#);
             assert_eq!(Message::from_json_line("T", line.as_bytes()).unwrap().property("n"), Some(number));
         }
+    }
+
+    #[test]
+    fn an_empty_property_is_not_dropped() {
+        let error = Message::from_json_line("T", br#"{"body":"a","properties":{"note":""}}"#).unwrap_err();
+        assert!(matches!(error, JsonLineError::EmptyProperty(name) if name == "note"));
     }
 }

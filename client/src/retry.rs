@@ -76,7 +76,7 @@ impl RetryPolicy {
 }
 
 fn backoff_after(attempt: u32) -> Duration {
-    BACKOFF_MIN.saturating_mul(1 << (attempt - 1).min(8)).min(BACKOFF_MAX)
+    platform::backoff(attempt, BACKOFF_MIN, BACKOFF_MAX)
 }
 
 /// Whether an access rule denied the request. A topic that is not writable has the same code, so only the

@@ -318,7 +318,7 @@ Examples:
   # validate a file and print the effective configuration
   trireme broker -c conf/broker.conf -p"))]
 #[command(
-    after_help = "An unknown property is a warning; an invalid value is an error. SIGTERM and Ctrl-C shut down cleanly. \
+    after_help = "An unknown property is a warning; a typo or an invalid value is an error. SIGTERM and Ctrl-C shut down cleanly. \
      Set TRIREME_LOG=debug for more logging, and TRIREME_LOG_FORMAT=json for JSON lines."
 )]
 pub(crate) struct BrokerArgs {

@@ -38,7 +38,7 @@ pub(crate) fn merge(
     properties: &mut Properties,
     home: &Path,
 ) -> anyhow::Result<Vec<Notice>> {
-    let options = from_environment();
+    let options = from_environment()?;
     let (tls_options, others): (Vec<_>, Vec<_>) = options.entries().iter().partition(|entry| is_tls(entry));
     let mut ignored: Vec<_> =
         others.into_iter().filter(|entry| deserves_warning(entry)).map(describe).collect();
@@ -76,22 +76,28 @@ pub(crate) fn merge(
     Ok(notices)
 }
 
-/// The value of a `-D` option.
+/// The value of a `-D` option. [`merge`] reports the variables that cannot be read.
 pub(crate) fn value(name: &str) -> Option<String> {
-    from_environment().get(name).map(|entry| entry.value.clone())
+    from_environment().ok()?.get(name).map(|entry| entry.value.clone())
 }
 
-fn from_environment() -> Properties {
+fn from_environment() -> anyhow::Result<Properties> {
     let mut options = Properties::new();
     for variable in JAVA_OPTION_VARS {
-        // Compose files often leave quotes in the value.
-        let text = std::env::var_os(variable).unwrap_or_default().to_string_lossy().replace(['"', '\''], "");
-        for option in text.split_whitespace().filter_map(|word| word.strip_prefix("-D")) {
+        let text = std::env::var_os(variable).unwrap_or_default();
+        let words = shlex::split(&text.to_string_lossy())
+            .with_context(|| format!("{variable} has an unmatched quote"))?;
+        // Compose files often leave quotes around the whole list.
+        let words = words
+            .iter()
+            .flat_map(|word| format!(" {word}").split(" -").skip(1).map(str::to_owned).collect::<Vec<_>>());
+        for word in words {
+            let Some(option) = word.strip_prefix('D') else { continue };
             let (key, value) = option.split_once('=').unwrap_or((option, ""));
             options.set(key, value, Place::Environment(variable));
         }
     }
-    options
+    Ok(options)
 }
 
 fn is_tls(entry: &Entry) -> bool {

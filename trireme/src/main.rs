@@ -11,6 +11,7 @@ mod java_options;
 mod log;
 mod machine;
 mod migrate;
+mod mistakes;
 mod mqproxy;
 mod new_store;
 mod parent_watch;

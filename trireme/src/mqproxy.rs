@@ -12,7 +12,7 @@ use platform::Platform;
 use settings::{Endpoint, Entry, Notice, Place, Properties};
 
 use crate::cli::BrokerArgs;
-use crate::{exposure, java_options, log, machine, proxy_file, serve};
+use crate::{exposure, java_options, log, machine, mistakes, proxy_file, serve};
 
 /// How long the brokers may take to start. A Compose file starts them at the same time.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -67,7 +67,7 @@ pub(crate) fn run(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
     exposure::apply_default(&mut properties, &[]);
     let (mut config, others) = proxy::Config::read(properties, &machine::home())?;
     exposure::check_proxy(&config).context("pass each line as --set KEY=VALUE")?;
-    notices.extend(settings::summarize(&others));
+    notices.extend(mistakes::check(&others)?);
     config.started_line = Some("Trireme: rocketmq-proxy startup successfully");
     log::init()?;
     serve::log_notices(&notices);

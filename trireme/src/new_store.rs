@@ -12,7 +12,6 @@ use platform::Platform;
 use settings::Place;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::up::signals::StopSignals;
 use crate::{machine, property_file, volume};
 
 /// Above this disk usage, a node deletes its oldest messages even if they have not expired.
@@ -92,7 +91,7 @@ impl Interruption {
 
 fn watch_signals(is_stopped: Arc<AtomicBool>) -> std::io::Result<Runtime> {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_io().build()?;
-    let mut signals = runtime.block_on(async { StopSignals::new() })?;
+    let mut signals = runtime.block_on(async { platform::StopSignals::with_hangup() })?;
     runtime.spawn(async move {
         signals.recv().await;
         is_stopped.store(true, Ordering::Relaxed);

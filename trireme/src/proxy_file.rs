@@ -2,9 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
+use jsonc_parser::ast::Value;
+use jsonc_parser::common::Ranged;
+use jsonc_parser::{CollectOptions, ParseOptions, parse_to_ast};
 use platform::Disk;
-use serde_json::{Map, Value};
 use settings::{Entry, Notice, Place, Properties};
 
 use crate::cli::BrokerArgs;
@@ -36,20 +38,23 @@ pub(crate) fn in_home(disk: &dyn Disk, name: &str) -> Option<PathBuf> {
 /// Reads the members of the file, except for those that are null.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<Properties> {
     let (bytes, file) = (property_file::read_bytes(disk, path)?, path.display().to_string());
-    let text = std::str::from_utf8(&bytes).with_context(|| format!("{file} is not UTF-8"))?;
-    // RocketMQ's parser skips comments. Blank lines keep the line numbers.
-    let lines = text.trim_start_matches('\u{feff}').lines();
-    let text = lines
-        .map(|line| if line.trim_start().starts_with("//") { "" } else { line })
-        .collect::<Vec<_>>()
-        .join("\n");
-    let members: Map<String, Value> =
-        serde_json::from_str(&text).with_context(|| format!("{file} is not a JSON object"))?;
+    let text = platform::decode_text(&bytes);
+    // RocketMQ's parser skips comments and a trailing comma too.
+    let parsed = parse_to_ast(&text, &CollectOptions::default(), &ParseOptions::default());
+    let not_an_object = || format!("{file} is not a JSON object");
+    let root = parsed.with_context(not_an_object)?.value;
+    let Some(Value::Object(object)) = root else { bail!(not_an_object()) };
     let mut properties = Properties::new();
-    for (name, value) in members.iter().filter(|(_, value)| !value.is_null()) {
-        let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let line = 1 + text.lines().position(|line| line.contains(&format!("\"{name}\""))).unwrap_or(0);
-        properties.set(name, value.trim(), Place::Line { file: file.as_str().into(), line });
+    for member in object.properties {
+        let line = 1 + text[..member.start()].matches('\n').count();
+        let place = Place::Line { file: file.as_str().into(), line };
+        let value = match member.value.into() {
+            serde_json::Value::Null => continue,
+            serde_json::Value::String(text) => text,
+            other => other.to_string(),
+        };
+        platform::check_decoded(&value).with_context(|| place.to_string())?;
+        properties.set(member.name.as_str(), &value, place);
     }
     Ok(properties)
 }

@@ -7,13 +7,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use platform::Platform;
-use platform::watch;
+use platform::{Platform, StopSignal, StopSignals, watch};
 use settings::{Notice, Place, Properties};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::{BrokerArgs, NamesrvArgs, ProxyArgs};
-use crate::{exposure, java_options, log, machine, parent_watch, property_file, proxy_file, volume};
+use crate::{
+    exposure, java_options, log, machine, mistakes, parent_watch, property_file, proxy_file, volume,
+};
 
 /// How long a server may take to shut down before the process exits anyway. Longer than the server's own
 /// deadlines.
@@ -50,7 +50,7 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
         check_any_key_known(&file_keys, &config.notices)
             .with_context(|| format!("{} is not a broker configuration", path.display()))?;
     }
-    notices.extend(settings::summarize(&config.notices));
+    notices.extend(mistakes::check(&config.notices)?);
     let marker = exposure::check_node(&*platform.disk, &config, has_default);
     if args.print_all || args.print_important {
         print_notices(&notices);
@@ -107,7 +107,7 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
         namesrv::Config::read(properties, &machine::home().display().to_string())?;
     config.http_names.push(machine::host_name());
     let marker = exposure::check_namesrv(&*platform.disk, &config)?;
-    notices.extend(settings::summarize(&file_notices));
+    notices.extend(mistakes::check(&file_notices)?);
     if args.print_all {
         print_notices(&notices);
         config.effective.iter().for_each(|property| println!("{property}"));
@@ -164,7 +164,7 @@ pub(crate) fn proxy(args: &ProxyArgs) -> anyhow::Result<ExitCode> {
     let (mut config, notices) = proxy::Config::read(properties, &machine::home())?;
     config.http_names.push(machine::host_name());
     exposure::check_proxy(&config)?;
-    let notices = settings::summarize(&notices);
+    let notices = mistakes::check(&notices)?;
     if args.print_all {
         print_notices(&notices);
         config.effective.iter().for_each(|property| println!("{property}"));
@@ -261,22 +261,21 @@ pub(crate) fn serve(
         .enable_all()
         .build()?;
     let result = runtime.block_on(async {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
+        let mut signals = StopSignals::new()?;
         let server = server(platform, shutdown);
         tokio::pin!(server);
-        let name = tokio::select! {
+        let signal = tokio::select! {
             result = &mut server => return result,
-            _ = interrupt.recv() => "SIGINT",
-            _ = terminate.recv() => "SIGTERM",
+            signal = signals.recv() => signal,
         };
-        tracing::info!(signal = name, "stopping");
+        tracing::info!(signal = signal.to_string(), "stopping");
         stop.send_replace(true);
         tokio::select! {
             result = tokio::time::timeout(shutdown_timeout, &mut server) => {
                 result.unwrap_or_else(|_| Err(anyhow::anyhow!("shutdown did not finish within {shutdown_timeout:?}")))
             }
-            _ = interrupt.recv() => Err(anyhow::anyhow!("interrupted during shutdown")),
+            // A supervisor may repeat its SIGTERM.
+            () = async { while signals.recv().await != StopSignal::Interrupt {} } => Err(anyhow::anyhow!("interrupted during shutdown")),
         }
     });
     // A task that is stuck in a blocking call must not keep the process alive.

@@ -8,13 +8,21 @@ pub fn parse_count(text: &str) -> Option<u64> {
     text.parse::<i64>().ok().filter(|count| *count > 0).map(i64::unsigned_abs)
 }
 
-/// Parses `90s`, `15m`, `6h`, `30d` or `forever` to milliseconds. A bare number or a capital `M` could mean much more.
+/// Parses `90s`, `1h30m`, `30d` or `forever` to milliseconds. A bare number or a capital `M` could mean much more.
 pub fn parse_time(text: &str) -> Option<u64> {
-    if text == "forever" {
-        return Some(u64::MAX);
+    if let Some(duration) = settings::parse_duration(text) {
+        return u64::try_from(duration.as_millis()).ok().filter(|ms| *ms > 0);
     }
-    let units = [('s', 1_000), ('m', 60_000), ('h', HOUR_MS), ('d', 24 * HOUR_MS)];
-    units.into_iter().find_map(|(unit, ms)| parse_count(text.strip_suffix(unit)?)?.checked_mul(ms))
+    // The parser ends at 20,000 years.
+    let is_longer = text.strip_suffix(['s', 'm', 'h', 'd']).and_then(parse_count).is_some();
+    (text == "forever" || is_longer).then_some(u64::MAX)
+}
+
+/// Whether builds below feature level 11 can read a valid time or size: a whole number and one of their units.
+pub fn is_plain(text: &str) -> bool {
+    let units = "forever s m h d B k K KB KiB M MB MiB g G GB GiB t T TB TiB";
+    let unit = text.trim_start_matches(|character: char| character.is_ascii_digit());
+    unit.is_empty() || units.split(' ').any(|known| known == unit)
 }
 
 #[cfg(test)]
@@ -24,7 +32,12 @@ mod tests {
     #[test]
     fn a_time_needs_a_positive_number_and_a_unit() {
         assert_eq!(["90s", "2d", "forever"].map(parse_time), [90_000, 48 * HOUR_MS, u64::MAX].map(Some));
-        for text in ["", "72", "0s", "-1h", "6M", "1.5h", "5ms", "d", "999999999999999d", "６h"] {
+        assert_eq!(
+            ["1h30m", "1.5h", "99999999d"].map(parse_time),
+            [5_400_000, 5_400_000, u64::MAX].map(Some)
+        );
+        assert_eq!(["90s", "20MiB", "512", "1h30m", "1.5G"].map(is_plain), [true, true, true, false, false]);
+        for text in ["", "72", "0s", "-1h", "6M", "d", "６h"] {
             assert_eq!(parse_time(text), None, "{text}");
         }
     }

@@ -3,13 +3,12 @@
 //! Nodes whose `dLegerPeers` predates a change of members found a second group if they all start with empty disks. A
 //! leader with the wrong `namesrvAddr` cannot be found.
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use platform::{OpenMode, watch};
+use platform::watch;
 use raft::View;
 
 use crate::housekeeping::registration;
@@ -52,12 +51,7 @@ async fn read_members(node: &Node) {
     let was_edited = node.services.members_in_file.lock().is_some();
     let Some(path) = node.config.file_of("dLegerPeers").filter(|_| is_outdated || was_edited) else { return };
     let (disk, path) = (Arc::clone(&node.platform.disk), PathBuf::from(path));
-    let read = move || -> io::Result<_> {
-        let file = disk.open(&path, OpenMode::Read)?;
-        let mut text = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
-        file.read_exact_at(&mut text, 0)?;
-        Ok(text)
-    };
+    let read = move || platform::read_file(&*disk, &path, FILE_BYTES_MAX);
     let text = node.platform.tasks.spawn_blocking(read).await.ok();
     *node.services.members_in_file.lock() =
         text.and_then(|text| node.config.with_peers_of(&text)).map(|config| config.quorum.members);

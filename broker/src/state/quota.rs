@@ -25,18 +25,10 @@ impl Quota {
     }
 }
 
-/// Parses a positive size such as `512`, `20M` or `20MiB`. Units are powers of 1,024.
+/// Parses a positive size such as `512`, `20M` or `1.5GiB`. Units are powers of 1,024.
 pub fn parse_size(text: &str) -> Option<u64> {
-    let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
-    let shift = match unit {
-        "" | "B" => 0,
-        "k" | "K" | "KB" | "KiB" => 10,
-        "m" | "M" | "MB" | "MiB" => 20,
-        "g" | "G" | "GB" | "GiB" => 30,
-        "t" | "T" | "TB" | "TiB" => 40,
-        _ => return None,
-    };
-    parse_count(number)?.checked_mul(1 << shift).filter(|bytes| i64::try_from(*bytes).is_ok())
+    let bytes = parse_size::Config::new().with_binary().parse_size(text).ok()?;
+    i64::try_from(bytes).is_ok_and(|bytes| bytes > 0).then_some(bytes)
 }
 
 #[cfg(test)]
@@ -45,12 +37,17 @@ mod tests {
 
     #[test]
     fn sizes_are_positive_and_have_binary_units() {
-        for (text, bytes) in [("1", 1), ("2k", 2_048), ("20M", 20 << 20), ("3GiB", 3 << 30)] {
+        for (text, bytes) in [
+            ("1", 1),
+            ("2k", 2_048),
+            ("20M", 20 << 20),
+            ("3GiB", 3 << 30),
+            ("1.5G", 3 << 29),
+            ("20 MB", 20 << 20),
+        ] {
             assert_eq!(parse_size(text), Some(bytes));
         }
-        for text in
-            ["", "0", "0M", "-1", "M", "1.5M", "20Mb", "20 M", "２０", "9999999999G", "99999999999999999999"]
-        {
+        for text in ["", "0", "0M", "-1", "M", "1,5M", "２０", "9999999999G", "99999999999999999999"] {
             assert_eq!(parse_size(text), None, "{text}");
         }
     }

@@ -65,15 +65,14 @@ pub struct IpRange {
 impl IpRange {
     /// Returns whether `ip` is in this range.
     pub fn contains(&self, ip: IpAddr) -> bool {
-        let bits = match (self.ip, ip.to_canonical()) {
-            (IpAddr::V4(ours), IpAddr::V4(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
-            (IpAddr::V6(ours), IpAddr::V6(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
+        let ip = match (self.ip, ip.to_canonical()) {
             (IpAddr::V6(ours), IpAddr::V4(theirs)) if ours.to_ipv4_mapped().is_some() => {
-                (ours.to_bits() ^ theirs.to_ipv6_mapped().to_bits()).leading_zeros()
+                theirs.to_ipv6_mapped().into()
             }
-            _ => return false,
+            (_, ip) => ip,
         };
-        bits >= self.prefix_bits.map_or(if self.ip.is_ipv4() { 32 } else { 128 }, u32::from)
+        let network = self.prefix_bits.map_or(Ok(self.ip.into()), |bits| ipnet::IpNet::new(self.ip, bits));
+        network.is_ok_and(|network| network.contains(&ip))
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::command::lite::BIND_ATTRIBUTE;
 use protocol::names;
 
-use crate::config::units::{parse_count, parse_time};
+use crate::config::units::{is_plain, parse_count, parse_time};
 use crate::state::light_queues::can_be_parent;
 use crate::state::lite::attributes as lite;
 use crate::state::quota::{BYTES_ATTRIBUTE, MESSAGES_ATTRIBUTE, parse_size};
@@ -34,6 +34,8 @@ const fn changeable(name: &'static str, values: Values) -> Attribute {
     Attribute { name, is_changeable: true, values }
 }
 
+/// The first feature level at which every node reads values such as `1.5G` and `1h30m`.
+const FRACTIONS_SINCE: u16 = 11;
 const FLAG_VALUES: Values = Values::OneOf(&["true", "false"]);
 const DURATION_VALUES: Values = Values::Range(-1, i64::MAX);
 const MESSAGE_QUOTA: Attribute = Attribute {
@@ -163,11 +165,21 @@ pub enum AttributeError {
     NotInSet(&'static [&'static str]),
     #[error("{name} must be {expected}; to remove it, use -{name}")]
     Malformed { name: &'static str, expected: &'static str },
+    #[error(
+        "below feature level {FRACTIONS_SINCE}, {0} takes only a whole number and one unit, such as 90m or 1536M"
+    )]
+    NotPlain(&'static str),
 }
 
 impl Attribute {
-    fn check(&self, value: &str) -> Result<(), AttributeError> {
+    fn check(&self, value: &str, feature_level: u16) -> Result<(), AttributeError> {
         match self.values {
+            // An older node would ignore the attribute, and could delete messages early.
+            Values::Parsed(parse, _)
+                if feature_level < FRACTIONS_SINCE && parse(value).is_some() && !is_plain(value) =>
+            {
+                Err(AttributeError::NotPlain(self.name))
+            }
             Values::OneOf(values) if values.contains(&value) => Ok(()),
             Values::OneOf(values) => Err(AttributeError::NotInSet(values)),
             Values::Range(min, max) if value.parse().is_ok_and(|number| (min..=max).contains(&number)) => {
@@ -190,6 +202,7 @@ pub fn apply_changes(
     text: &str,
     supported: &[Attribute],
     before: Option<&BTreeMap<String, String>>,
+    feature_level: u16,
 ) -> Result<BTreeMap<String, String>, AttributeError> {
     let mut attributes = before.cloned().unwrap_or_default();
     let mut changes: BTreeMap<&str, Option<&str>> = BTreeMap::new();
@@ -221,7 +234,7 @@ pub fn apply_changes(
         }
         match value {
             Some(value) => {
-                attribute.check(value)?;
+                attribute.check(value, feature_level)?;
                 attributes.insert(key.to_owned(), value.to_owned());
             }
             None => drop(attributes.remove(key)),
@@ -253,7 +266,7 @@ mod tests {
             ("+cleanup.policy=COMPACTION", None, "value is not in set: [DELETE]"),
         ] {
             assert_eq!(
-                apply_changes(text, TOPIC_ATTRIBUTES, before).unwrap_err().to_string(),
+                apply_changes(text, TOPIC_ATTRIBUTES, before, FRACTIONS_SINCE).unwrap_err().to_string(),
                 expected,
                 "{text}"
             );
@@ -262,10 +275,26 @@ mod tests {
 
     #[test]
     fn attributes_are_added_changed_and_removed() {
-        let added = apply_changes("+message.type=FIFO,+reserve.time=-1", TOPIC_ATTRIBUTES, None).unwrap();
+        let added = apply_changes("+message.type=FIFO,+reserve.time=-1", TOPIC_ATTRIBUTES, None, 1).unwrap();
         assert_eq!((&*added["message.type"], &*added["reserve.time"]), ("FIFO", "-1"));
         let remaining =
-            apply_changes("-reserve.time,+message.type=DELAY", TOPIC_ATTRIBUTES, Some(&added)).unwrap();
+            apply_changes("-reserve.time,+message.type=DELAY", TOPIC_ATTRIBUTES, Some(&added), 1).unwrap();
         assert_eq!(remaining, BTreeMap::from([("message.type".to_owned(), "DELAY".to_owned())]));
+    }
+
+    #[test]
+    fn a_value_that_an_older_node_would_ignore_needs_the_feature_level() {
+        for (change, old_level_takes_it) in [
+            ("+retention.time=90m", true),
+            ("+retention.time=1h30m", false),
+            ("+quota.send.bytes=1.5M", false),
+        ] {
+            let is_ok = |level| apply_changes(change, TOPIC_ATTRIBUTES, None, level).is_ok();
+            assert_eq!(
+                [is_ok(FRACTIONS_SINCE - 1), is_ok(FRACTIONS_SINCE)],
+                [old_level_takes_it, true],
+                "{change}"
+            );
+        }
     }
 }

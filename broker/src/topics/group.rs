@@ -95,7 +95,8 @@ fn build_config(
     let before = existing.map(|existing| existing.attributes);
     let signed =
         node.services.recent_removals.drop_repeats(&group.name, &signed, before.as_ref(), node.monotonic());
-    let attributes = attributes::apply_changes(&signed, GROUP_ATTRIBUTES, before.as_ref())?;
+    let level = node.group.views.borrow().group_feature_level;
+    let attributes = attributes::apply_changes(&signed, GROUP_ATTRIBUTES, before.as_ref(), level)?;
     let mut group = GroupConfig { attributes, ..group };
     if let Some(follows) = follows_topic_order {
         group.set_follows_topic_order(follows);

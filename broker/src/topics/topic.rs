@@ -260,7 +260,8 @@ fn build_config(
     let before = existing.map(|topic| &topic.attributes);
     let attributes =
         node.services.recent_removals.drop_repeats(&requested.topic, attributes, before, node.monotonic());
-    let attributes = attributes::apply_changes(&attributes, TOPIC_ATTRIBUTES, before)?;
+    let level = node.group.views.borrow().group_feature_level;
+    let attributes = attributes::apply_changes(&attributes, TOPIC_ATTRIBUTES, before, level)?;
     if attributes.contains_key(WINDOW_ATTRIBUTE) && !create::supports_dedup(node) {
         return Err(TopicError::DedupUnsupported);
     }

@@ -45,7 +45,8 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     let mut preview = None;
     if let Some((name, changes)) = query.topic.as_ref().zip(query.attributes.as_ref()) {
         let attributes =
-            apply_changes(changes, TOPIC_ATTRIBUTES, attributes_of(name)).map_err(io::Error::other)?;
+            apply_changes(changes, TOPIC_ATTRIBUTES, attributes_of(name), store::codec::FEATURE_LEVEL)
+                .map_err(io::Error::other)?;
         preview = Some(expiry::preview(node, name, Retention::of(&attributes))?);
     }
     let is_truncated = topics.len().max(producers.len()).max(quotas.len()) > limit;
@@ -86,8 +87,9 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
 /// Handles `UPDATE_USER_ATTRIBUTES`.
 pub async fn update_user_attributes(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = UpdateUserAttributes::read(&request)?;
+    let level = node.group.views.borrow().group_feature_level;
     users::change_attributes(&node, &request, &header.username, |before| {
-        apply_changes(&header.attributes, USER_ATTRIBUTES, Some(before))
+        apply_changes(&header.attributes, USER_ATTRIBUTES, Some(before), level)
             .map_err(|error| RequestError::rejected(code::INVALID_PARAMETER, error))
     })
     .await?;

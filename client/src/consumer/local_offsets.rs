@@ -70,9 +70,7 @@ impl LocalOffsets {
     }
 
     fn read(&self) -> io::Result<BTreeMap<MessageQueue, i64>> {
-        let file = self.disk.open(&self.path, OpenMode::Read)?;
-        let mut bytes = vec![0; file.len()? as usize];
-        file.read_exact_at(&mut bytes, 0)?;
+        let bytes = platform::read_file(&*self.disk, &self.path, u64::MAX)?;
         let entries: Vec<(MessageQueue, i64)> = serde_json::from_slice(&bytes).map_err(io::Error::other)?;
         Ok(entries.into_iter().collect())
     }

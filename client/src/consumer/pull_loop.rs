@@ -167,7 +167,7 @@ fn accept_result(member: &Member, assigned: &AssignedQueue, result: PullResult) 
 
 fn backoff(failures: u32) -> Duration {
     let longest = if failures <= ELECTION_FAILURES { ELECTION_BACKOFF_MAX } else { BACKOFF_MAX };
-    BACKOFF_MIN.saturating_mul(1 << (failures - 1).min(10)).min(longest)
+    platform::backoff(failures, BACKOFF_MIN, longest)
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use crate::context::{Context, NAMESRV_DEFAULT, Output};
 use crate::{commands, partial, whole_group};
 
+/// The id of the arguments that belong to no option.
+const STRAY: &str = "strayArguments";
 /// Lists the global options after a command's own in its help.
 const GLOBAL_DISPLAY_ORDER: usize = 1_000;
 
@@ -136,6 +138,16 @@ pub(crate) fn normalize(args: impl IntoIterator<Item = OsString>) -> Vec<OsStrin
     args
 }
 
+/// Lets the commands take arguments that belong to no option, which RocketMQ's tool ignores.
+pub(crate) fn with_stray_arguments(command: Command) -> Command {
+    command.mut_subcommands(|subcommand| {
+        if subcommand.has_subcommands() || subcommand.get_positionals().next().is_some() {
+            return subcommand;
+        }
+        subcommand.arg(Arg::new(STRAY).action(ArgAction::Append).hide(true))
+    })
+}
+
 /// Turns `-topic` into `--topic`, if `topic` is one of `names`.
 fn long_option(text: &str, names: &[&str]) -> Option<String> {
     let name = text.strip_prefix('-')?.split('=').next()?;
@@ -158,6 +170,9 @@ pub(crate) fn nearest(unknown: &str) -> Option<String> {
 /// Runs the selected command and prints its report, in `mqadmin` format if `is_classic` is set.
 pub(crate) async fn execute(matches: &ArgMatches, is_classic: bool) -> anyhow::Result<()> {
     let (name, flags) = matches.subcommand().expect("clap requires a command");
+    for stray in flags.try_get_many::<String>(STRAY).ok().flatten().into_iter().flatten() {
+        crate::terminal::print_error(&format!("mqadmin: ignoring the argument {stray:?}"));
+    }
     let namesrv: &String = flags.get_one("namesrv").expect("it has a default");
     let timeout_ms: u64 = *flags.get_one("timeout").expect("it has a default");
     let output = match (flags.get_flag("json"), is_classic) {

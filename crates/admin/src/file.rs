@@ -3,7 +3,7 @@
 use std::io::IoSlice;
 use std::path::Path;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use platform::{Disk, OpenMode};
 
 /// Larger than any list of topics or groups.
@@ -14,17 +14,7 @@ const BYTES_MAX: u64 = 64 << 20;
 /// # Errors
 /// If it cannot be read, or exceeds [`BYTES_MAX`].
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<Vec<u8>> {
-    let context = || format!("cannot read {}", path.display());
-    let file = disk.open(path, OpenMode::Read).with_context(context)?;
-    let bytes = file.len().with_context(context)?;
-    ensure!(
-        bytes <= BYTES_MAX,
-        "{} is {bytes} bytes, which exceeds the limit of {BYTES_MAX} bytes",
-        path.display()
-    );
-    let mut text = vec![0; usize::try_from(bytes).expect("the limit fits")];
-    file.read_exact_at(&mut text, 0).with_context(context)?;
-    Ok(text)
+    platform::read_file(disk, path, BYTES_MAX).with_context(|| format!("cannot read {}", path.display()))
 }
 
 /// Writes a whole file, replacing any existing one and creating its parent directories.

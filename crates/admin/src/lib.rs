@@ -62,7 +62,9 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         print_error(&format!("{program}: {subcommand} is not supported: {reason}"));
         return ExitCode::FAILURE;
     }
-    let matches = match cli::command(&program).try_get_matches_from(args) {
+    let command = cli::command(&program);
+    let command = if program == MQADMIN { cli::with_stray_arguments(command) } else { command };
+    let matches = match command.try_get_matches_from(args) {
         Ok(matches) => matches,
         Err(error) => {
             if let Some(unknown) = unknown_command(&error) {

@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::TimeZone;
-use jiff::{Span, SpanRelativeTo, Timestamp};
 
 /// The years 2000 to 2286. Seconds since 1970, and dates without separators, lie outside this range.
 const EPOCH_MS: RangeInclusive<i64> = 946_684_800_000..=9_999_999_999_999;
@@ -59,9 +59,7 @@ pub fn parse_precise(text: &str, now_ms: i64) -> anyhow::Result<i64> {
 /// # Errors
 /// If it has no unit, or is negative.
 pub fn parse_duration(text: &str) -> anyhow::Result<Duration> {
-    let signed = text.parse().and_then(|span: Span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    let duration = signed.ok().and_then(|signed| Duration::try_from(signed).ok());
-    duration.context("expected a duration with a unit, such as 30s, 15m, 2h or 1d")
+    settings::parse_duration(text).context("expected a duration with a unit, such as 30s, 15m, 2h or 1d")
 }
 
 fn format_in(zone: &TimeZone, epoch_ms: i64) -> String {

@@ -3,12 +3,12 @@
 
 use std::fmt;
 
-use anyhow::{Context as _, bail, ensure};
-use yaml_rust2::parser::{Event, Parser};
-use yaml_rust2::scanner::TScalarStyle;
+use anyhow::{Context as _, bail};
+use saphyr::{MarkedYaml, ScalarStyle, YamlData, YamlLoader};
+use saphyr_parser::Parser;
 
-/// Deeper than any RocketMQ file.
-const DEPTH_MAX: usize = 32;
+/// The key whose value is merged into its map.
+const MERGE_KEY: &str = "<<";
 
 /// A YAML value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,15 +25,19 @@ impl Yaml {
     /// # Errors
     /// If it is not valid YAML. The error includes the position.
     pub(crate) fn read(bytes: &[u8]) -> anyhow::Result<Self> {
-        let text = std::str::from_utf8(bytes).context("the file is not valid UTF-8")?;
-        let mut parser = Parser::new_from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
-        loop {
-            match next(&mut parser)? {
-                Event::StreamStart | Event::DocumentStart | Event::Nothing => {}
-                Event::StreamEnd | Event::DocumentEnd => return Ok(Self::Text(String::new())),
-                event => return value(&mut parser, event, 0),
-            }
+        let text = platform::decode_text(bytes);
+        // The parser takes a NUL for the end of the file.
+        if let Some(index) = text.lines().position(|line| line.contains('\0')) {
+            bail!("line {}: {}", index + 1, platform::Undecodable);
         }
+        let mut loader = YamlLoader::<MarkedYaml<'_>>::default();
+        loader.early_parse(false);
+        loader.allow_duplicate_keys(true);
+        Parser::new_from_str(&text).load(&mut loader, false)?;
+        if let Some(error) = loader.error() {
+            bail!("{error}");
+        }
+        loader.into_documents().first().map_or(Ok(Self::Text(String::new())), convert)
     }
 
     /// Looks up a key case-insensitively. If it occurs twice, the later one wins, as in RocketMQ.
@@ -92,41 +96,44 @@ impl fmt::Display for Yaml {
     }
 }
 
-fn next(parser: &mut Parser<std::str::Chars<'_>>) -> anyhow::Result<Event> {
-    Ok(parser.next_token()?.0)
-}
-
-fn value(parser: &mut Parser<std::str::Chars<'_>>, event: Event, depth: usize) -> anyhow::Result<Yaml> {
-    ensure!(depth < DEPTH_MAX, "nested more than {DEPTH_MAX} levels deep");
-    Ok(match event {
-        Event::Scalar(text, TScalarStyle::Plain, ..) if text == "~" || text == "null" => {
+fn convert(node: &MarkedYaml<'_>) -> anyhow::Result<Yaml> {
+    let line = || format!("line {}", node.span.start.line());
+    Ok(match &node.data {
+        YamlData::Representation(text, ScalarStyle::Plain, _) if text == "~" || text == "null" => {
             Yaml::Text(String::new())
         }
-        Event::Scalar(text, ..) => Yaml::Text(text),
-        Event::SequenceStart(..) => {
-            let mut items = Vec::new();
-            loop {
-                match next(parser)? {
-                    Event::SequenceEnd => break Yaml::List(items),
-                    event => items.push(value(parser, event, depth + 1)?),
+        YamlData::Representation(text, ..) => {
+            Yaml::Text(platform::check_decoded(text).with_context(line)?.to_owned())
+        }
+        YamlData::Sequence(items) => Yaml::List(items.iter().map(convert).collect::<Result<_, _>>()?),
+        YamlData::Mapping(members) => {
+            let (mut merged, mut own) = (Vec::new(), Vec::new());
+            for (key, value) in members {
+                match (convert(key)?, convert(value)?) {
+                    (Yaml::Text(name), value) if name == MERGE_KEY => {
+                        merged = entries_of(value).with_context(line)?;
+                    }
+                    (Yaml::Text(name), value) => own.push((name, value)),
+                    _ => bail!("{}: a key is not a string", line()),
                 }
             }
+            merged.retain(|(name, _)| own.iter().all(|(own, _)| own != name));
+            Yaml::Map([merged, own].concat())
         }
-        Event::MappingStart(..) => {
-            let mut entries = Vec::new();
-            loop {
-                let name = match next(parser)? {
-                    Event::MappingEnd => break Yaml::Map(entries),
-                    Event::Scalar(name, ..) => name,
-                    _ => bail!("a key is not a string"),
-                };
-                let event = next(parser)?;
-                entries.push((name, value(parser, event, depth + 1)?));
-            }
-        }
-        Event::Alias(_) => bail!("aliases (*name) are not supported"),
-        event => bail!("unexpected {event:?}"),
+        YamlData::Tagged(_, inner) => convert(inner)?,
+        _ => bail!("{}: expected text, a list or a map", line()),
     })
+}
+
+/// The entries that a merge key brings in. Of several maps, the first wins, so its entries come last.
+fn entries_of(merged: Yaml) -> anyhow::Result<Vec<(String, Yaml)>> {
+    match merged {
+        Yaml::Map(entries) => Ok(entries),
+        Yaml::List(maps) => {
+            Ok(maps.into_iter().rev().map(entries_of).collect::<anyhow::Result<Vec<_>>>()?.concat())
+        }
+        Yaml::Text(_) => bail!("{MERGE_KEY} needs a map"),
+    }
 }
 
 #[cfg(test)]
@@ -146,6 +153,20 @@ mod tests {
         assert_eq!(Yaml::read(b"").unwrap(), Yaml::Text(String::new()));
         for bad in [&b"a: [1"[..], b"\xff", b"a: *b", &b"[".repeat(40_000)] {
             assert!(Yaml::read(bad).is_err());
+        }
+        assert!(Yaml::read(&b"- ".repeat(40_000)).is_err());
+    }
+
+    #[test]
+    fn a_file_may_have_anchors_any_comment_and_utf_16() {
+        let text = "base: &base\n  a: 007\n  b: x\nuser:\n  b: y\n  <<: *base\n";
+        let utf_16 = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in [[b"# \xd7\xa2\xca\xcd\n", text.as_bytes()].concat(), utf_16] {
+            assert_eq!(Yaml::read(&file).unwrap().get("user").unwrap().to_string(), "{a: 007, b: y}");
+        }
+        for bad in [&b"a: b\nc: \xd7\xa2\xca\xcd"[..], b"a: b\nc\0:\0"] {
+            let error = format!("{:#}", Yaml::read(bad).unwrap_err());
+            assert!(error.starts_with("line 2: the text is neither"), "{error}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::{fmt, io};
 
 use anyhow::bail;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use platform::StopSignals;
 
 /// The error of a run that a signal has ended.
 #[derive(Debug)]
@@ -20,12 +20,12 @@ impl fmt::Display for Interrupted {
 
 /// The caught signals. The default catches none.
 #[derive(Default)]
-pub(crate) struct Signals(Option<[Signal; 2]>);
+pub(crate) struct Signals(Option<StopSignals>);
 
 impl Signals {
     /// The handlers stay installed, so all later work must go through [`Self::race`].
     pub(crate) fn catch() -> io::Result<Self> {
-        Ok(Self(Some([signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?])))
+        Ok(Self(Some(StopSignals::new()?)))
     }
 
     /// Runs `work`, but drops it at the next signal.
@@ -33,11 +33,10 @@ impl Signals {
         &mut self,
         work: impl Future<Output = anyhow::Result<T>>,
     ) -> anyhow::Result<T> {
-        let Some([interrupt, terminate]) = &mut self.0 else { return work.await };
+        let Some(signals) = &mut self.0 else { return work.await };
         tokio::select! {
             biased;
-            _ = interrupt.recv() => bail!(Interrupted { exit_code: 130 }),
-            _ = terminate.recv() => bail!(Interrupted { exit_code: 143 }),
+            signal = signals.recv() => bail!(Interrupted { exit_code: 128 + signal as u8 }),
             result = work => result,
         }
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use platform::{Disk, OpenMode, OsDisk};
+use configparser::ini::Ini;
+use platform::{Disk, OsDisk, check_decoded, read_text};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const KEYS: [&str; 3] = ["access_key_id", "secret_access_key", "session_token"];
@@ -30,9 +31,9 @@ fn merge(variables: Profile, home: &Path) -> io::Result<Profile> {
     {
         let path = variables.get(variable).map_or(home.join(default), Into::into);
         if variables.contains_key(variable) || OsDisk.exists(&path) {
-            let text = read_text(&path)
+            let settings = read_profile(&path, name)
                 .map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))?;
-            profile.extend(parse(&text, name));
+            profile.extend(settings);
         }
     }
     // A token belongs to its key.
@@ -43,33 +44,28 @@ fn merge(variables: Profile, home: &Path) -> io::Result<Profile> {
     Ok(profile)
 }
 
-fn read_text(path: &Path) -> io::Result<String> {
-    let file = OsDisk.open(path, OpenMode::Read)?;
-    let mut bytes = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
-    file.read_exact_at(&mut bytes, 0)?;
-    if bytes.contains(&0) {
-        return Err(io::Error::other("it is not saved as UTF-8"));
-    }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
 /// Nested settings, such as those below `s3 =`, count like the others.
-fn parse(text: &str, wanted: &str) -> Profile {
-    let (mut profile, mut is_wanted) = (Profile::new(), false);
-    for line in text.trim_start_matches('\u{feff}').split(['\n', '\r']).map(str::trim) {
-        if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            is_wanted = section.trim().trim_start_matches("profile ").trim() == wanted;
-        } else if let Some((name, value)) = line
-            .split_once(['=', ':'])
-            .filter(|(_, value)| is_wanted && !value.is_empty() && !line.starts_with(['#', ';']))
-        {
-            profile.insert(
-                name.trim().to_lowercase().trim_start_matches("aws_").to_owned(),
-                value.trim().to_owned(),
-            );
+fn read_profile(path: &Path, wanted: &str) -> io::Result<Profile> {
+    let mut ini = Ini::new_cs();
+    ini.set_inline_comment_symbols(Some(&[]));
+    let mut profile = Profile::new();
+    for (section, settings) in
+        ini.read(read_text(&OsDisk, path, FILE_BYTES_MAX)?).map_err(io::Error::other)?
+    {
+        check_decoded(&section).map_err(io::Error::other)?;
+        if section.trim_start_matches("profile ").trim() != wanted {
+            continue;
+        }
+        for (name, value) in settings {
+            let value = value.unwrap_or_default();
+            check_decoded(&name)
+                .and(check_decoded(&value))
+                .map_err(|error| io::Error::other(format!("{name}: {error}")))?;
+            profile.insert(name.to_lowercase().trim_start_matches("aws_").to_owned(), value);
         }
     }
-    profile
+    profile.retain(|_, value| !value.is_empty());
+    Ok(profile)
 }
 
 #[cfg(test)]
@@ -94,6 +90,6 @@ mod tests {
         assert_eq!(merged(text, &[]).unwrap(), ["a", "t=="]);
         assert_eq!(merged(text, &[("access_key_id", "b")]).unwrap(), ["b"]);
         assert_eq!(merged(text, &[("profile", "p")]).unwrap(), ["virtual", "p"]);
-        assert!(merged("[\0d\0", &[]).unwrap_err().to_string().contains("UTF-8"));
+        assert!(merged("[\0d\0]\0\n\0", &[]).unwrap_err().to_string().contains("UTF-8"));
     }
 }

@@ -19,12 +19,9 @@ pub fn write(path: &Path, text: &str) -> io::Result<()> {
 /// Reads all of `path`.
 ///
 /// # Errors
-/// Any I/O error, or `InvalidData` if the file is not UTF-8.
+/// Any I/O error.
 pub fn read(path: &Path) -> io::Result<String> {
-    let file = OsDisk.open(path, OpenMode::Read)?;
-    let mut bytes = vec![0; file.len()? as usize];
-    file.read_exact_at(&mut bytes, 0)?;
-    String::from_utf8(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    platform::read_text(&OsDisk, path, u64::MAX)
 }
 
 /// An append-only file.

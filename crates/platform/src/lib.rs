@@ -5,6 +5,7 @@
 //! logs or nodes.
 
 mod aligned_timer;
+mod backoff;
 mod bucket;
 mod clock;
 mod disk;
@@ -19,17 +20,20 @@ mod ports;
 mod process;
 mod rng;
 mod shell;
+mod signals;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod sink;
 mod task_group;
 mod tasks;
+mod text;
 pub mod watch;
 mod work;
 
 use std::sync::Arc;
 
 pub use aligned_timer::AlignedTimer;
+pub use backoff::backoff;
 pub use bucket::{Bucket, BucketRequest, OpenBucket};
 pub use clock::{Clock, ManualClock, OsClock};
 pub use disk::{Disk, DiskFile, DiskLock, FileIdentity, OpenMode, OsDisk, Space, is_system_entry};
@@ -43,9 +47,11 @@ pub use ports::{BLOCK_PORTS, PortBlock};
 pub use process::ProcessUsage;
 pub use rng::{OsRng, RngSource, SeededRng};
 pub use shell::shell_quote;
+pub use signals::{StopSignal, StopSignals};
 pub use sink::Sink;
 pub use task_group::{Spawner, TaskGroup, in_current_group, random_seed, spawn};
 pub use tasks::{JobSender, Tasks, Worker};
+pub use text::{Undecodable, check_decoded, decode_text, read_file, read_text};
 pub use work::Work;
 
 /// The five platform services, passed to every component that needs them. Cloning is cheap.

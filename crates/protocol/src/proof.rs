@@ -9,6 +9,7 @@
 //! The HMAC-SHA256 (RFC 2104) covers the challenge and the whole request, so a captured MAC cannot be reused
 //! on another connection or for another request.
 
+use data_encoding::HEXLOWER_PERMISSIVE;
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
@@ -33,7 +34,7 @@ impl RegisterSecret {
     #[must_use]
     pub fn prove(&self, mut request: Command, challenge: &str) -> Command {
         request.ext.remove(PROOF);
-        let proof = hex(&self.mac(&request, challenge).finalize().into_bytes());
+        let proof = HEXLOWER_PERMISSIVE.encode(&self.mac(&request, challenge).finalize().into_bytes());
         request.with(PROOF, proof)
     }
 
@@ -47,7 +48,7 @@ impl RegisterSecret {
     pub fn challenge(&self, number: u64) -> String {
         let mut mac = self.keyed();
         mac.update(&number.to_be_bytes());
-        hex(&mac.finalize().into_bytes())
+        HEXLOWER_PERMISSIVE.encode(&mac.finalize().into_bytes())
     }
 
     fn keyed(&self) -> Hmac<Sha256> {
@@ -81,21 +82,8 @@ impl std::fmt::Debug for RegisterSecret {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("writing to a string never fails");
-        text
-    })
-}
-
 fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    if !rest.is_empty() {
-        return None;
-    }
-    pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect()
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()
 }
 
 #[cfg(test)]

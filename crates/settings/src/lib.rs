@@ -6,7 +6,7 @@
 //! list of known properties, so there is no second list to keep in sync. This crate knows no property by
 //! name, and opens no files except secret files.
 
-mod encoding;
+mod duration;
 mod endpoint;
 mod nearest;
 mod networks;
@@ -19,7 +19,9 @@ mod secret;
 mod summary;
 mod syntax;
 
+pub use duration::parse_duration;
 pub use endpoint::{Endpoint, HOST_AND_PORT, is_host_name};
+pub use nearest::is_typo_of;
 pub use networks::{ADMIN_NETWORKS, CLIENT_NETWORKS, Networks, Standing, parse_range};
 pub use notice::{Notice, SettingError, SettingErrors};
 pub use place::Place;

@@ -16,7 +16,7 @@ pub(crate) fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Op
 }
 
 /// Whether `key` differs from `name` only in case, in punctuation and in at most two letters.
-pub(crate) fn is_typo_of(key: &str, name: &str) -> bool {
+pub fn is_typo_of(key: &str, name: &str) -> bool {
     let letters = |text: &str| -> String {
         text.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
     };

@@ -16,6 +16,13 @@ pub enum Notice {
         /// The most similar known name, if any.
         nearest: Option<String>,
     },
+    /// A line whose comment has become part of its value.
+    Commented {
+        /// The name.
+        key: String,
+        /// Where it was set.
+        place: Place,
+    },
     /// An alternative spelling of a known name.
     Alias {
         /// The name as written.
@@ -84,6 +91,12 @@ impl fmt::Display for Notice {
             }
             Self::Unknown { key, place, nearest: None } => {
                 write!(f, "{place}: unknown property {key} is ignored")
+            }
+            Self::Commented { key, place } => {
+                write!(
+                    f,
+                    "{place}: the value of {key} includes the comment after it; a comment needs a line of its own"
+                )
             }
             Self::Alias { key, name, place } => write!(f, "{place}: {key} is treated as {name}"),
             Self::NoEffect { key, place } => {

@@ -52,7 +52,7 @@ impl Properties {
     /// Parses a file in the `java.util.Properties` format. `file_name` is used only in diagnostics.
     ///
     /// # Errors
-    /// On a malformed `\u` escape, or a file in mixed encodings.
+    /// On a malformed `\u` escape, or a line that cannot be decoded.
     pub fn parse(bytes: &[u8], file_name: &str) -> Result<Self, SyntaxError> {
         let file: Arc<str> = file_name.into();
         let entries = syntax::pairs(bytes, file_name)?

@@ -78,9 +78,24 @@ impl Reader {
         Self { properties, home, vocabulary, effective: Vec::new(), notices, errors: Vec::new() }
     }
 
-    /// Reads a string. Warns about trailing comments, placeholders and quotes, which become part of the
-    /// value.
+    /// Reads a string. Reports a trailing comment, placeholders and quotes, which become part of the value.
     pub fn text(&mut self, name: &'static str, default: &str) -> String {
+        match self.properties.get(name) {
+            Some(entry @ Entry { key, value, place }) if entry.is_from_file() && has_comment(value) => {
+                self.notices.push(Notice::Commented { key: key.clone(), place: place.clone() });
+            }
+            _ => self.warn_about_syntax(name),
+        }
+        self.verbatim(name, default)
+    }
+
+    /// Like [`Reader::text`], for a value that may contain any character.
+    pub(crate) fn secret_text(&mut self, name: &'static str) -> String {
+        self.warn_about_syntax(name);
+        self.verbatim(name, "")
+    }
+
+    fn warn_about_syntax(&mut self, name: &str) {
         let written = self.raw_value(name).unwrap_or_default();
         let is_quoted =
             ['"', '\''].iter().any(|quote| written.starts_with(*quote) && written.ends_with(*quote));
@@ -91,7 +106,6 @@ impl Reader {
         } else if is_quoted {
             self.warn_about(name, "includes the quotes around it");
         }
-        self.verbatim(name, default)
     }
 
     pub(crate) fn verbatim(&mut self, name: &'static str, default: &str) -> String {

@@ -3,10 +3,9 @@
 use std::collections::btree_map::Entry;
 use std::path::Path;
 
-use platform::{Disk, OpenMode, OsDisk};
+use platform::{OsDisk, check_decoded, read_text};
 
 use crate::Reader;
-use crate::encoding::WideEncoding;
 
 /// The minimum length of a secret. Sixteen random characters cannot be guessed over a network.
 pub const SECRET_CHARS_MIN: usize = 16;
@@ -31,7 +30,7 @@ impl Reader {
 
     /// Like [`secret`](Self::secret), but reads the whole file, and has no minimum length.
     pub fn confidential_text(&mut self, name: &'static str, file_name: &'static str) -> Option<String> {
-        let written = self.optional_text(name);
+        let written = Some(self.secret_text(name)).filter(|text| !text.is_empty());
         let file = self.optional_path(file_name);
         if written.is_some() {
             self.derive(name, "");
@@ -57,24 +56,11 @@ impl Reader {
         let mut secrets = self.properties.secrets.lock();
         match secrets.entry(file.display().to_string()) {
             Entry::Occupied(known) => Ok(known.get().clone()),
-            Entry::Vacant(new) => Ok(new.insert(read_text(file)?).clone()),
+            Entry::Vacant(new) => {
+                let text = read_text(&OsDisk, file, FILE_BYTES_MAX)?;
+                check_decoded(&text).map_err(std::io::Error::other)?;
+                Ok(new.insert(text).clone())
+            }
         }
     }
-}
-
-fn read_text(path: &Path) -> std::io::Result<String> {
-    let file = OsDisk.open(path, OpenMode::Read)?;
-    let bytes = file.len()?;
-    if bytes > FILE_BYTES_MAX {
-        return Err(std::io::Error::other(format!(
-            "{bytes} bytes exceed the limit of {FILE_BYTES_MAX} bytes"
-        )));
-    }
-    let mut content = vec![0; bytes as usize];
-    file.read_exact_at(&mut content, 0)?;
-    if let Some(wide) = WideEncoding::detect(&content).filter(|_| str::from_utf8(&content).is_err()) {
-        return Err(std::io::Error::other(format!("the file is {}; save it as UTF-8", wide.name())));
-    }
-    let content = String::from_utf8(content).map_err(std::io::Error::other)?;
-    Ok(content.trim_start_matches('\u{feff}').to_owned())
 }

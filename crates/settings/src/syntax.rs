@@ -1,10 +1,10 @@
 //! A parser for the format of `java.util.Properties.load`: comments, continuation lines and escapes.
 //!
 //! The `java-properties` crate is not used because it also processes escapes in comments, and so rejects a
-//! file that contains `# C:\users`. This parser is more lenient than Java in two ways: it detects Unicode
-//! encodings (Java assumes ISO-8859-1), and it skips byte order marks.
+//! file that contains `# C:\users`. This parser is more lenient than Java in two ways: it reads Unicode
+//! (Java assumes ISO-8859-1), and it skips byte order marks.
 
-use crate::encoding;
+use platform::{Undecodable, check_decoded, decode_text};
 
 /// A syntax error in a property file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,10 +21,8 @@ pub struct SyntaxError {
 enum Problem {
     #[error("\\u must be followed by four hexadecimal digits, found {found:?}")]
     Escape { found: String },
-    #[error("the file starts as {encoding} and continues in another encoding; save it as UTF-8")]
-    MixedEncodings { encoding: &'static str },
-    #[error("the line contains NUL bytes, as UTF-16 text does; save the whole file as UTF-8")]
-    Nul,
+    #[error(transparent)]
+    Undecodable(Undecodable),
 }
 
 /// One `key = value`, unescaped but not yet trimmed.
@@ -39,17 +37,14 @@ pub(crate) struct Pair {
 /// Returns all pairs in file order.
 ///
 /// # Errors
-/// On a file in mixed encodings, or the first malformed `\u` escape.
+/// On the first line that cannot be decoded, or has a malformed `\u` escape.
 pub(crate) fn pairs(bytes: &[u8], file: &str) -> Result<Vec<Pair>, SyntaxError> {
     let error = |line, problem| SyntaxError { file: file.to_owned(), line, problem };
-    let text = encoding::decode(bytes)
-        .map_err(|wide| error(1, Problem::MixedEncodings { encoding: wide.name() }))?;
+    let text = decode_text(bytes);
     logical_lines(text.trim_end_matches('\0'))
         .into_iter()
         .map(|(line, text)| {
-            if text.contains('\0') {
-                return Err(error(line, Problem::Nul));
-            }
+            check_decoded(&text).map_err(|cause| error(line, Problem::Undecodable(cause)))?;
             let (key, value) = split(&text);
             let plain = |part| {
                 unescape(part).map_err(|found| error(line, Problem::Escape { found: found.to_owned() }))
@@ -168,8 +163,11 @@ mod tests {
     }
 
     #[test]
-    fn invalid_utf_8_is_read_as_latin_1() {
-        assert_eq!(pairs(b"a=\xdcbung", "f").unwrap()[0].value, "Übung");
+    fn a_comment_may_be_in_any_encoding_but_a_value_may_not() {
+        let file = [&b"# \xd7\xa2\xca\xcd\xe6\n"[..], "a=/data/消息".as_bytes()].concat();
+        assert_eq!(pairs(&file, "f").unwrap()[0].value, "/data/消息");
+        let error = pairs(b"a=b\nc=\xdcbung", "f").unwrap_err();
+        assert_eq!((error.line, error.problem), (2, Problem::Undecodable(Undecodable)));
     }
 
     #[test]
@@ -184,24 +182,18 @@ mod tests {
     }
 
     #[test]
-    fn wide_encodings_are_read_with_or_without_a_byte_order_mark() {
-        for text in ["# 注释\r\na=Übung\r\n", "\u{feff}# 注释\r\na=Übung"] {
-            let (units, chars) = (|| text.encode_utf16(), || text.chars().map(u32::from));
-            for bytes in [
-                units().flat_map(u16::to_le_bytes).collect::<Vec<_>>(),
-                units().flat_map(u16::to_be_bytes).collect(),
-                chars().flat_map(u32::to_le_bytes).collect(),
-                chars().flat_map(u32::to_be_bytes).collect(),
-            ] {
-                let expected = Pair { line: 2, key: "a".into(), value: "Übung".into() };
-                assert_eq!(pairs(&bytes, "f").unwrap(), [expected], "{bytes:?}");
-            }
+    fn utf_16_is_read_with_a_byte_order_mark_and_other_wide_text_is_refused() {
+        let text = "\u{feff}# 注释\r\na=Übung\r\n";
+        for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            let bytes: Vec<_> = text.encode_utf16().flat_map(to_bytes).collect();
+            assert_eq!(
+                pairs(&bytes, "f").unwrap(),
+                [Pair { line: 2, key: "a".into(), value: "Übung".into() }]
+            );
+            assert!(pairs(&bytes[2..], "f").is_err());
         }
-    }
-
-    #[test]
-    fn mixed_encodings_are_refused() {
-        for bytes in [&b"a=b\nc\0=\0d\0\n\0"[..], b"\xff\xfea\0=\0b\0\n\0c=d\n", b"\xff\xfea\0\n\0c=d"] {
+        let utf_32: Vec<_> = text.chars().map(u32::from).flat_map(u32::to_le_bytes).collect();
+        for bytes in [&utf_32[..], b"a=b\nc\0=\0d\0\n\0", b"\xff\xfea\0\n\0c=d"] {
             let error = pairs(bytes, "f").unwrap_err().to_string();
             assert!(error.contains("UTF-16") && error.contains("as UTF-8"), "{error}");
         }

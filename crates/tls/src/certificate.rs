@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use platform::{Disk, OpenMode};
+use platform::Disk;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -75,23 +75,10 @@ pub(crate) fn self_signed(hosts: &[String]) -> Result<Certified, TlsError> {
 
 /// Reads a PEM file, stripping byte order marks and the whitespace around each line.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, TlsError> {
-    let read = || {
-        let file = disk.open(path, OpenMode::Read)?;
-        let bytes = file.len()?;
-        if bytes > FILE_BYTES_MAX {
-            let text = format!("{bytes} bytes exceed the limit of {FILE_BYTES_MAX} bytes");
-            return Err(std::io::Error::other(text));
-        }
-        let mut content = vec![0; bytes as usize];
-        file.read_exact_at(&mut content, 0)?;
-        if [[0xff, 0xfe], [0xfe, 0xff]].iter().any(|mark| content.starts_with(mark)) {
-            return Err(std::io::Error::other("the file is UTF-16; save it as UTF-8"));
-        }
-        // A chain that was joined from several files may have a byte order mark before each certificate.
-        let text = String::from_utf8_lossy(&content).replace('\u{feff}', "");
-        Ok(text.lines().map(str::trim).collect::<Vec<_>>().join("\n").into_bytes())
-    };
-    read().map_err(|source| TlsError::File { path: path.display().to_string(), source })
+    let text = platform::read_text(disk, path, FILE_BYTES_MAX);
+    let text = text.map_err(|source| TlsError::File { path: path.display().to_string(), source })?;
+    // A chain that was joined from several files may have a byte order mark before each certificate.
+    Ok(text.replace('\u{feff}', "").lines().map(str::trim).collect::<Vec<_>>().join("\n").into_bytes())
 }
 
 /// Reads the certificate, the key and the trust file in that order, skipping those that are not configured.
@@ -203,7 +190,8 @@ mod tests {
             std::fs::write(&file, text.repeat(2)).unwrap();
             assert_eq!(chain(&read(&*disk, file.path()).unwrap(), file.path()).unwrap().len(), 2, "{text:?}");
         }
-        std::fs::write(&file, b"\xff\xfe-\0").unwrap();
-        assert!(format!("{:?}", read(&*disk, file.path()).unwrap_err()).contains("UTF-16"));
+        let utf_16: Vec<_> = format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(&file, utf_16).unwrap();
+        assert_eq!(chain(&read(&*disk, file.path()).unwrap(), file.path()).unwrap().len(), 1);
     }
 }

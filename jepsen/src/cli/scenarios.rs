@@ -57,6 +57,10 @@ pub(super) fn read(name: &str) -> Result<(Scenario, String)> {
             format!("{name} is neither a built-in scenario (see `trireme chaos list`) nor a readable file")
         })?,
     };
+    for (line, content) in (1..).zip(text.lines()) {
+        let code = content.split('#').next().unwrap_or_default();
+        platform::check_decoded(code).with_context(|| format!("{name} line {line}"))?;
+    }
     Ok((Scenario::parse(&text, name)?, text))
 }
 

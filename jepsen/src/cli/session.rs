@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::checker::Validity;
@@ -65,22 +64,13 @@ impl Session {
             stop: stopped,
         };
         let results = runtime.block_on(async {
-            let mut interrupt = signal(SignalKind::interrupt())?;
-            let mut terminate = signal(SignalKind::terminate())?;
-            let mut hangup = signal(SignalKind::hangup())?;
-            let mut next_signal = async move || {
-                tokio::select! {
-                    _ = interrupt.recv() => {}
-                    _ = terminate.recv() => {}
-                    _ = hangup.recv() => {}
-                }
-            };
+            let mut signals = platform::StopSignals::with_hangup()?;
             tokio::spawn(async move {
-                next_signal().await;
+                signals.recv().await;
                 console
                     .line("stopping: healing, draining and checking the group; press Ctrl-C again to abort");
                 stop.send_replace(true);
-                next_signal().await;
+                signals.recv().await;
                 // Nodes that the run started exit with this process.
                 on_abort.await;
                 std::process::exit(2);

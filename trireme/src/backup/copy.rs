@@ -12,7 +12,6 @@ use store::archive::PartId;
 use store::backup::{BackupError, BackupWriter, DiskUsage, Manifest, SourceStatus};
 use store::{CommitlogOffset, StoredEntry};
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::source::{Source, SourceError};
 use super::storage::Storage;
@@ -66,8 +65,7 @@ impl From<BackupError> for CopyError {
 /// Runs futures for the main thread until SIGINT or SIGTERM.
 pub(super) struct Waiter {
     runtime: Runtime,
-    interrupt: Signal,
-    terminate: Signal,
+    signals: platform::StopSignals,
     /// Once set, every wait fails.
     is_interrupted: bool,
 }
@@ -75,11 +73,8 @@ pub(super) struct Waiter {
 impl Waiter {
     pub(super) fn new() -> std::io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let (interrupt, terminate) = {
-            let _context = runtime.enter();
-            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?)
-        };
-        Ok(Self { runtime, interrupt, terminate, is_interrupted: false })
+        let signals = runtime.block_on(async { platform::StopSignals::new() })?;
+        Ok(Self { runtime, signals, is_interrupted: false })
     }
 
     pub(super) fn wait<T>(&mut self, future: impl Future<Output = T>) -> Result<T, CopyError> {
@@ -89,8 +84,7 @@ impl Waiter {
         let result = self.runtime.block_on(async {
             tokio::select! {
                 biased;
-                _ = self.interrupt.recv() => Err(CopyError::Interrupted),
-                _ = self.terminate.recv() => Err(CopyError::Interrupted),
+                _ = self.signals.recv() => Err(CopyError::Interrupted),
                 output = future => Ok(output),
             }
         });

@@ -158,10 +158,7 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {
-    let file = OsDisk.open(path, OpenMode::Read).with_context(|| path.display().to_string())?;
-    let mut bytes = vec![0; file.len()? as usize];
-    file.read_exact_at(&mut bytes, 0)?;
-    Ok(bytes)
+    platform::read_file(&OsDisk, path, u64::MAX).with_context(|| path.display().to_string())
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Result<()> {

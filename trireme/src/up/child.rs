@@ -188,7 +188,7 @@ impl Child {
 fn backoff(quick_exits: u32) -> Duration {
     match quick_exits {
         0 | 1 => Duration::ZERO,
-        count => BACKOFF_MAX.min(BACKOFF_MIN.saturating_mul(1 << (count - 2).min(16))),
+        count => platform::backoff(count - 1, BACKOFF_MIN, BACKOFF_MAX),
     }
 }
 

@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use platform::{Disk, OpenMode};
+use platform::Disk;
 
 use super::files;
 
@@ -108,10 +108,7 @@ fn count_from_conf(disk: &dyn Disk, dir: &Path) -> Option<u16> {
 
 /// Reads a small text file, up to `FILE_BYTES_MAX`.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> std::io::Result<String> {
-    let file = disk.open(path, OpenMode::Read)?;
-    let mut text = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
-    file.read_exact_at(&mut text, 0)?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
+    platform::read_text(disk, path, FILE_BYTES_MAX)
 }
 
 fn store_dir(dir: &Path, index: u16) -> PathBuf {

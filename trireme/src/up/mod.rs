@@ -17,7 +17,6 @@ mod leader_watch;
 mod members;
 mod plan;
 mod ports;
-pub(crate) mod signals;
 mod state;
 mod supervisor;
 
@@ -27,14 +26,13 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use broker::ForeignStore;
-use platform::{Disk, DiskLock, OpenMode, Platform};
+use platform::{Disk, DiskLock, OpenMode, Platform, StopSignals};
 
 use crate::cli::UpArgs;
 use crate::exposure::{self, Marker};
-use crate::{machine, secret, volume};
+use crate::{machine, mistakes, secret, volume};
 use demo::Demo;
 use plan::Plan;
-use signals::StopSignals;
 use supervisor::Supervisor;
 
 /// A segment file is this much longer than `mappedFileSizeCommitLog`.
@@ -50,7 +48,7 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         // Process 1 of a container drops the signals that it has no handler for, so install them first.
-        let stop = StopSignals::new()?;
+        let stop = StopSignals::with_hangup()?;
         let disk = &*platform.disk;
         let writable =
             volume::check_tree(disk, &dir, &["up.lock", "conf", "logs"].map(|name| dir.join(name)), "--dir");
@@ -76,7 +74,7 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
             args.set.insert(0, format!("mappedFileSizeCommitLog={bytes}"));
             (plan, notices) = Plan::new(&args, &dir, &exe, node_count)?;
         }
-        for notice in settings::summarize(&notices) {
+        for notice in mistakes::check(&notices)? {
             console::line(&format!("note: {notice}"));
         }
         check_exposure(disk, args, &plan)?;

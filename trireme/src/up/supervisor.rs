@@ -8,8 +8,7 @@ use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use platform::Platform;
-use platform::watch as channel;
+use platform::{Platform, StopSignals, watch as channel};
 use tokio::task::JoinSet;
 use tracing::Level;
 
@@ -17,7 +16,6 @@ use super::child::Child;
 use super::control::{Action, ControlPort, ProcessState};
 use super::leader_watch::{self, Leader};
 use super::plan::Plan;
-use super::signals::StopSignals;
 use super::{console, files, state};
 
 /// Brokers register with the name server, so it must be up first. That normally takes milliseconds.
@@ -104,7 +102,7 @@ impl Supervisor {
         self.start(NAMESRV)?;
         tokio::select! {
             up = self.wait_for_namesrv() => up?,
-            () = stop.recv() => return Ok(()),
+            _ = stop.recv() => return Ok(()),
         }
         // The proxy first: its address is in the routes as soon as a node registers.
         for index in self.proxy().into_iter().chain(self.nodes()) {
@@ -122,7 +120,7 @@ impl Supervisor {
             self.publish_nodes();
             let wake = self.next_wake();
             tokio::select! {
-                () = stop.recv() => return Ok(()),
+                _ = stop.recv() => return Ok(()),
                 Some(exited) = self.exits.join_next() => {
                     let (index, status) = exited.expect("a task that only waits neither panics nor is cancelled");
                     self.on_exit(index, &status)?;
@@ -378,7 +376,7 @@ impl Supervisor {
             }
             let in_time = tokio::select! {
                 in_time = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.wait_for_exit(&group)) => in_time.is_ok(),
-                () = stop.recv() => false,
+                _ = stop.recv() => false,
             };
             if !in_time {
                 self.kill_all().await;

@@ -411,6 +411,7 @@ fn as_mqadmin(admin: &Admin<'_>, leader: &str) {
     let topics = format!(r#"[{{"topicName":"{TOPIC}","readQueueNums":4,"writeQueueNums":4}}]"#);
     for (text, expected) in [
         (format!("mqadmin topicList | grep -cx {TOPIC}"), "1"),
+        (format!("mqadmin topicList -c {CLUSTER} 2>&1 | grep -c 'ignoring the argument'"), "1"),
         (format!("mqadmin clusterList | awk '$2 == \"{BROKER}\" && $3 == 0 {{print $4}}'"), leader),
         (format!("mqadmin getBrokerConfig -b {leader} | awk '$1 == \"brokerName\" {{print $3}}'"), BROKER),
         (format!("mqadmin consumerProgress -g {GROUP} | sed -n 's/^Consume Diff Total: *//p'"), "0"),

@@ -164,7 +164,7 @@ fn startup_errors_are_explained_and_exit_with_1() {
 fn the_effective_configuration_is_printed_as_a_property_file() {
     check(&["broker", "-p", "--set", "listenPort=20911"], 0, "\nlistenPort=20911\n", "");
     check(&["broker", "-m", "-n", "a:1;b:2"], 0, "\nnamesrvAddr=a:1;b:2\n", "");
-    check(&["broker", "-p", "--set", "lisenPort=1"], 0, "listenPort=10911", "did you mean listenPort?");
+    check(&["broker", "-p", "--set", "lisenPort=1"], 1, "", "did you mean listenPort?");
     check(&["namesrv", "-p"], 0, "listenPort=9876\n", "");
 }
 

@@ -17,11 +17,22 @@ fn print(dir: &Path, role: &str, conf: impl AsRef<[u8]>, variables: &[(&str, &st
 #[test]
 fn tls_settings_in_java_options_and_in_the_tls_file_are_honored() {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("tls.properties"), "tls.server.mode=enforcing\n").unwrap();
+    for name in ["tls.properties", "my tls.properties"] {
+        std::fs::write(dir.path().join(name), "tls.server.mode=enforcing\n").unwrap();
+    }
     let enforcing = "-Xmx1g \"-Dtls.server.mode=enforcing\"";
     for role in ["broker", "namesrv"] {
         for (conf, variable, options, is_accepted, expected) in [
             ("", "JAVA_OPT", enforcing, true, "tls.server.mode=enforcing\n"),
+            (
+                "",
+                "JAVA_OPT",
+                "'-Xmx1g -Dtls.server.mode=enforcing -Xms1g'",
+                true,
+                "tls.server.mode=enforcing\n",
+            ),
+            ("", "JAVA_OPT", "-Dtls.config.file=\"my tls.properties\"", true, "tls.server.mode=enforcing\n"),
+            ("", "JAVA_OPT", "-Dtls.server.mode=enforcing '", false, "JAVA_OPT has an unmatched quote"),
             ("", "JAVA_OPT_EXT", enforcing, true, "tls.server.mode=enforcing\n"),
             ("", "JAVA_OPT", "-Dtls.config.file=tls.properties", true, "tls.server.mode=enforcing\n"),
             ("tls.config.file=tls.properties", "JAVA_OPT", "", true, "tls.server.mode=enforcing\n"),
@@ -43,6 +54,42 @@ fn tls_settings_in_java_options_and_in_the_tls_file_are_honored() {
 }
 
 #[test]
+fn a_file_gives_what_was_meant_or_names_its_line() {
+    let dir = tempfile::tempdir().unwrap();
+    let utf_16: Vec<_> = "\u{feff}listenPort=20000\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let gbk_comment = [&b"# \xd7\xa2\xca\xcd\xe6\n"[..], "storePathRootDir=/data/消息".as_bytes()].concat();
+    for (role, conf, is_accepted, expected) in [
+        ("broker", &gbk_comment[..], true, "storePathRootDir=/data/消息\n"),
+        ("broker", b"brokerName=a\nstorePathRootDir=/data/\xcf\xfb", false, "line 2: the text is neither"),
+        (
+            "broker",
+            b"brokerName=a\nfileReserveTime=720",
+            false,
+            "line 2: unknown property fileReserveTime; did",
+        ),
+        (
+            "broker",
+            b"storePathRootDir=/data/store # SSD",
+            false,
+            "line 1: the value of storePathRootDir includes",
+        ),
+        (
+            "broker",
+            b"brokerName=a\nisEnableBatchPush=true\ncolor=red\n;listenPort=1",
+            true,
+            "color is ignored",
+        ),
+        ("namesrv", b"bindAdress=127.0.0.1", false, "did you mean bindAddress?"),
+        ("namesrv", b"listenPort=20000\nhaListenPort=20001", true, "listenPort=20000\n"),
+        ("namesrv", &[&utf_16[..], b"bindAddress=::1\n"].concat(), false, "line 2: "),
+        ("proxy", b"namesrvAddr=ns:1\nlistenport=1", false, "did you mean listenPort?"),
+    ] {
+        let (succeeded, output) = print(dir.path(), role, conf, &[]);
+        assert!(succeeded == is_accepted && output.contains(expected), "{expected}: {output}");
+    }
+}
+
+#[test]
 fn a_name_server_reads_its_secret_from_a_utf_16_file() {
     let dir = tempfile::tempdir().unwrap();
     let conf: Vec<_> = "\u{feff}registerSecret=short\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -61,6 +108,7 @@ fn a_security_setting_in_the_proxy_file_is_applied_or_stops_the_start() {
         (enforcing, "-p --enable-proxy", true, "grpcServerPort=28081\n"),
         (enforcing, "-p -pc=conf/rmq-proxy.json", true, "accessMode=enforce\n"),
         (r#"{"namesrvAddr":"ns:1"}"#, "-p --enable-proxy", true, "namesrvAddr=ns:1\n"),
+        ("{\"namesrvAddr\":\"ns:1\", // ours\n}", "-p --enable-proxy", true, "namesrvAddr=ns:1\n"),
         (r#"{"tlsTestModeEnable":false}"#, "-p --enable-proxy", false, "needs tlsCertPath"),
         (enforcing, "-p", true, "accessMode=off\n"),
         (enforcing, "-p --enable-proxy --set authenticationEnabled=false", false, "remove one of them"),

@@ -222,7 +222,8 @@ fn drop_unsupported(
 ) {
     let mut dropped = Vec::new();
     attributes.retain(|name, value| {
-        let is_supported = apply_changes(&format!("+{name}={value}"), supported, None).is_ok();
+        let is_supported =
+            apply_changes(&format!("+{name}={value}"), supported, None, store::codec::FEATURE_LEVEL).is_ok();
         dropped.extend((!is_supported).then(|| format!("{name}={value}")));
         is_supported
     });

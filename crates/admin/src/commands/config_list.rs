@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, bail};
 use client::protocol::ResponseCode;
 use client::protocol::command::admin::SubscriptionGroupConfig;
 use client::protocol::json::{self, FromJson};
@@ -152,8 +152,11 @@ fn read<T: FromJson + Serialize + Default>(
 }
 
 fn parse<T: FromJson + Serialize + Default>(text: &[u8], table: &str) -> anyhow::Result<Vec<T>> {
-    ensure!(!text.contains(&0), "the file is UTF-16 or binary; save it as UTF-8");
-    let items = match json::parse(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text))? {
+    let text = platform::decode_text(text);
+    for (line, content) in (1..).zip(text.lines()) {
+        platform::check_decoded(content).with_context(|| format!("line {line}"))?;
+    }
+    let items = match json::parse(text.as_bytes())? {
         Value::Array(items) => items,
         Value::Object(mut members) => match members.remove(table) {
             Some(Value::Object(table)) => table.into_iter().map(|(_, item)| item).collect(),
@@ -214,6 +217,6 @@ mod tests {
             let error = groups(&format!("[{{\"{typo}\":3}}]")).unwrap_err().to_string();
             assert!(error.contains("did you mean retryMaxTimes"), "{error}");
         }
-        assert!(groups("[\0]\0").unwrap_err().to_string().contains("UTF-16"));
+        assert!(format!("{:#}", groups("[\0]\0").unwrap_err()).contains("UTF-16"));
     }
 }

@@ -61,7 +61,7 @@ impl AdminCommand for ConsumeMessage {
             range: StoreTimeRange::parse(context, self.begin.as_deref(), self.end.as_deref())?,
             count_max: self.count as usize,
         };
-        scan.run(context, |message| print(context, message, Charset::Utf8, true)).await?;
+        scan.run(context, |message| print(context, message, Charset::default(), true)).await?;
         Ok(Report::Empty)
     }
 }
@@ -80,7 +80,7 @@ pub(crate) struct PrintMsg {
     /// Print message bodies
     #[arg(short = 'd', long = "printBody", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "true")]
     body: JavaBool,
-    /// Body encoding: UTF-8, US-ASCII, ISO-8859-1 or UTF-16; other data is shown as hex
+    /// Body encoding, such as UTF-8, GBK or UTF-16; other data is shown as hex
     #[arg(short = 'c', long = "charsetName", value_name = "NAME", default_value = "UTF-8")]
     charset: Charset,
     /// Accepted for compatibility, and ignored: Trireme has no light message queues
@@ -134,7 +134,7 @@ pub(crate) struct PrintMsgByQueue {
     /// Count the messages by tag
     #[arg(short = 'f', long = "calculate", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     count: JavaBool,
-    /// Body encoding: UTF-8, US-ASCII, ISO-8859-1 or UTF-16; other data is shown as hex
+    /// Body encoding, such as UTF-8, GBK or UTF-16; other data is shown as hex
     #[arg(short = 'c', long = "charsetName", value_name = "NAME", default_value = "UTF-8")]
     charset: Charset,
 }

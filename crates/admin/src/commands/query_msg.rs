@@ -31,7 +31,7 @@ pub(crate) struct QueryMsgById {
     /// Accepted for compatibility, and ignored
     #[arg(short = 'u', long = "unitName", hide = true)]
     unit: Option<String>,
-    /// Body encoding: UTF-8, US-ASCII, ISO-8859-1 or UTF-16; other data is shown as hex
+    /// Body encoding, such as UTF-8, GBK or UTF-16; other data is shown as hex
     #[arg(short = 'f', long = "bodyFormat", value_name = "NAME", default_value = "UTF-8")]
     charset: Charset,
     /// Accepted for compatibility, and ignored
@@ -182,7 +182,7 @@ impl AdminCommand for QueryMsgByUniqueKey {
         }
         let count = if self.all { messages.len() } else { 1 };
         for message in &messages[..count] {
-            context.print_item(&with_track(context, message, Charset::Utf8).await?)?;
+            context.print_item(&with_track(context, message, Charset::default()).await?)?;
         }
         Ok(Report::Empty)
     }
@@ -203,7 +203,7 @@ pub(crate) struct QueryMsgByOffset {
     /// Queue offset
     #[arg(short = 'o', long = "offset", value_name = "OFFSET")]
     offset: i64,
-    /// Body encoding: UTF-8, US-ASCII, ISO-8859-1 or UTF-16; other data is shown as hex
+    /// Body encoding, such as UTF-8, GBK or UTF-16; other data is shown as hex
     #[arg(short = 'f', long = "bodyFormat", value_name = "NAME", default_value = "UTF-8")]
     charset: Charset,
 }

@@ -41,7 +41,7 @@ impl SignIn {
     }
 
     fn key(&self, headers: &HeaderMap) -> Option<String> {
-        cookies(headers, &self.cookie).find(|id| !id.is_empty()).map(key_of)
+        cookies(headers, &self.cookie).find(|id| !id.is_empty()).as_deref().map(key_of)
     }
 
     /// The user of the request's session. A cookie that has crossed the network in the clear ends its session.

@@ -30,7 +30,8 @@ impl Lang {
     /// Chooses a language from the `lang` parameter, the cookie or `Accept-Language`, in that order.
     pub fn negotiate(parameter: Option<&str>, headers: &HeaderMap) -> Self {
         let accepted = headers.get(header::ACCEPT_LANGUAGE).and_then(|value| value.to_str().ok());
-        let tags = parameter.into_iter().chain(cookies(headers, COOKIE));
+        let remembered: Vec<_> = cookies(headers, COOKIE).collect();
+        let tags = parameter.into_iter().chain(remembered.iter().map(String::as_str));
         tags.chain(accepted.unwrap_or_default().split(',')).find_map(Self::from_tag).unwrap_or(Self::English)
     }
 
@@ -97,10 +98,10 @@ impl Lang {
 }
 
 /// The values of a request's cookies with this name. Other applications' cookies need not be ASCII.
-pub(crate) fn cookies<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterator<Item = &'a str> {
-    let pairs =
-        headers.get_all(header::COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    pairs.filter_map(move |pair| str::from_utf8(pair).ok()?.trim().strip_prefix(name)?.strip_prefix('='))
+pub(crate) fn cookies<'a>(headers: &'a HeaderMap, name: &'a str) -> impl Iterator<Item = String> {
+    let lines = headers.get_all(header::COOKIE).iter().map(|line| String::from_utf8_lossy(line.as_bytes()));
+    let cookies = lines.flat_map(cookie::Cookie::split_parse).flatten();
+    cookies.filter(move |cookie| cookie.name() == name).map(|cookie| cookie.value().to_owned())
 }
 
 #[cfg(test)]

@@ -71,8 +71,7 @@ fn decode_hex(id: &str) -> Result<Vec<u8>, IdError> {
     if id.len() != V4_CHARS && id.len() != V6_CHARS {
         return Err(IdError::Length { chars: id.len() });
     }
-    let digit = |c: u8| char::from(c).to_digit(16).ok_or(IdError::NotHex);
-    id.as_bytes().chunks_exact(2).map(|pair| Ok((digit(pair[0])? * 16 + digit(pair[1])?) as u8)).collect()
+    data_encoding::HEXUPPER_PERMISSIVE.decode(id.as_bytes()).map_err(|_| IdError::NotHex)
 }
 
 fn push_ip(id: &mut String, ip: IpAddr) {
@@ -83,11 +82,7 @@ fn push_ip(id: &mut String, ip: IpAddr) {
 }
 
 fn push_hex(id: &mut String, bytes: &[u8]) {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    for byte in bytes {
-        id.push(char::from(DIGITS[usize::from(byte >> 4)]));
-        id.push(char::from(DIGITS[usize::from(byte & 15)]));
-    }
+    data_encoding::HEXUPPER.encode_append(bytes, id);
 }
 
 /// Generates unique keys, the message ids that producers assign. Source: Java's `MessageClientIDSetter`.

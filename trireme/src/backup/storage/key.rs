@@ -7,6 +7,7 @@ use std::io;
 use std::path::Path;
 
 use anyhow::Context;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use platform::OsDisk;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Salt};
@@ -50,7 +51,7 @@ impl Key {
         );
         // Opening a pipe could block.
         anyhow::ensure!(path.is_file() || !path.exists(), "the key file {name} is not a regular file");
-        let text = property_file::read_small(&OsDisk, path)
+        let text = platform::read_file(&OsDisk, path, property_file::BYTES_MAX)
             .with_context(|| format!("cannot read the key file {name}"))?;
         Self::parse(&text).with_context(|| {
             format!(
@@ -59,15 +60,10 @@ impl Key {
         })
     }
 
-    /// Accepts any Unicode encoding, and white space.
-    pub fn parse(text: &[u8]) -> Option<Self> {
-        let text: Vec<_> =
-            text.iter().copied().filter(|byte| *byte != 0 && !byte.is_ascii_whitespace()).collect();
-        let marks: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
-        let text = marks.iter().find_map(|mark| text.strip_prefix(*mark)).unwrap_or(&text);
-        let digit = |byte: &u8| char::from(*byte).to_digit(16);
-        let bytes = text.chunks(2).map(|pair| Some((digit(&pair[0])? * 16 + digit(pair.get(1)?)?) as u8));
-        let secret: [u8; KEY_BYTES] = bytes.collect::<Option<Vec<_>>>()?.try_into().ok()?;
+    /// Ignores white space.
+    pub fn parse(file: &[u8]) -> Option<Self> {
+        let digits: String = platform::decode_text(file).split_whitespace().collect();
+        let secret: [u8; KEY_BYTES] = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok()?.try_into().ok()?;
         let id = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), b"trireme backup key id");
         Some(Self { secret, label: [&MAGIC, &id.as_ref()[..LABEL_BYTES - MAGIC.len()]].concat() })
     }

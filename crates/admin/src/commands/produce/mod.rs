@@ -12,7 +12,6 @@ use client::protocol::message::properties;
 use client::protocol::names;
 use client::{BODY_BYTES_MAX, Message, Producer, RetryPolicy};
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 
 use self::input::Line;
 use self::queues::{SourceQueue, WritableQueues};
@@ -149,14 +148,15 @@ impl Produce {
         let mut tally = Tally::default();
         let mut chunks = input::read_stdin(self.line_bytes_max(), self.input == Input::Whole);
         // A signal takes effect between chunks, so that every line that was sent has a result.
-        let (mut interrupt, mut terminate) =
-            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut signals = platform::StopSignals::new()?;
         let mut last = 0;
         loop {
             let chunk = tokio::select! {
                 biased;
-                _ = interrupt.recv() => bail!("{tally}; interrupted after line {last}"),
-                _ = terminate.recv() => bail!("{tally}; terminated after line {last}"),
+                signal = signals.recv() => {
+                    let ended = if signal == platform::StopSignal::Interrupt { "interrupted" } else { "terminated" };
+                    bail!("{tally}; {ended} after line {last}")
+                }
                 chunk = chunks.recv() => chunk,
             };
             let Some(chunk) = chunk else { return Ok(tally) };

@@ -150,6 +150,6 @@ fn describe(message: &ReceivedMessage, with_properties: bool) -> String {
     let shown =
         message.properties.iter().filter(|(name, _)| with_properties || *name == "TAGS" || *name == "KEYS");
     parts.extend(shown.map(|(name, value)| format!("{name}={value}")));
-    parts.push(Charset::Utf8.decode(&message.body));
+    parts.push(Charset::default().decode(&message.body));
     terminal::one_line(&parts.join("  "))
 }
