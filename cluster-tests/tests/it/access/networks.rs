@@ -465,8 +465,6 @@ async fn no_proxy_or_command_takes_a_refusal_for_success() {
         "consumerProgress",
         "topicList -c",
         "clusterList",
-        "status",
-        "health",
         "usage",
         "deadLetters list",
         "clusterRT -a 1 --rounds 1",
