@@ -18,6 +18,7 @@ mod delay_progress;
 mod delay_tombstones;
 mod deletion_tables;
 mod effect;
+mod filter_tables;
 mod filters;
 mod forbidden;
 mod group;

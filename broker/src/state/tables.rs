@@ -32,7 +32,7 @@ use super::properties::Properties;
 use super::queue_starts::QueueStarts;
 use super::quota::Quota;
 use super::relocations::{Relocate, Relocations};
-use super::reported_filters::{ReportFilter, ReportedFilter, ReportedFilters};
+use super::reported_filters::ReportedFilters;
 use super::request_modes::RequestModes;
 use super::resent_letters::ResentLetters;
 use super::retention::Retention;
@@ -45,8 +45,8 @@ use super::user_attributes::{SetUserAttributes, UserAttributes};
 use super::users::Users;
 use super::verifications::{ChangeVerifications, Verifications};
 use super::{
-    Change, DedupKey, GroupConfig, LevelDelivered, LockedQueue, OffsetRow, Outcome, RequestMode, SetFilters,
-    SetUser, TopicConfig, TopicFilter, User, Version,
+    Change, DedupKey, GroupConfig, LevelDelivered, LockedQueue, OffsetRow, Outcome, RequestMode, SetUser,
+    TopicConfig, User, Version,
 };
 
 /// Declares the tables. Each becomes a field of `Tables` and a section of every checkpoint.
@@ -480,47 +480,6 @@ impl Tables {
     )]
     pub fn request_modes(&self) -> &BTreeMap<String, BTreeMap<String, RequestMode>> {
         &self.request_modes.topics
-    }
-
-    /// The SQL92 filter of `group` on `topic`, if any.
-    pub fn filter(&self, group: &str, topic: &str) -> Option<&TopicFilter> {
-        self.filters.groups.get(group)?.get(topic)
-    }
-
-    /// Whether `group` has any SQL92 filter.
-    pub fn has_filters(&self, group: &str) -> bool {
-        self.filters.groups.contains_key(group)
-    }
-
-    /// Whether applying `effect` would change anything.
-    pub fn would_change_filters(&self, effect: &SetFilters) -> bool {
-        self.groups.by_name.contains_key(&effect.group) && self.filters.would_change(effect)
-    }
-
-    /// Replaces a group's filters, unless the group has been deleted.
-    pub fn set_filters(&mut self, effect: &SetFilters) {
-        if self.would_change_filters(effect) {
-            self.filters.set(effect);
-        }
-    }
-
-    /// Estimates how many bytes `effect` would add.
-    pub fn filter_growth(&self, effect: &SetFilters) -> u64 {
-        self.filters.growth(effect)
-    }
-
-    /// The filter that the gRPC push consumers of `group` last reported for `topic`.
-    pub fn reported_filter(&self, group: &str, topic: &str) -> Option<&ReportedFilter> {
-        self.reported_filters.groups.get(group)?.get(topic)
-    }
-
-    /// Returns whether the group and the topic exist, without which the filter is not stored.
-    pub(super) fn report_filter(&mut self, effect: &ReportFilter) -> bool {
-        let exists = self.group(&effect.group).is_some() && self.topic(&effect.topic).is_some();
-        if exists {
-            self.reported_filters.set(effect);
-        }
-        exists
     }
 
     /// The user with this name.
