@@ -468,7 +468,7 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             async_handler!(catalog::requests::reset_queue_offsets),
         )),
         code::CREATE_NEW_TOPIC => for_admins_unless(
-            |_, _| true,
+            topics::requests::creates_open_topic,
             leader_only(
                 RETRY_CHANGE,
                 &[Permission(Topic, &[Create])],

@@ -92,8 +92,9 @@ pub fn refusal(node: &Node, ip: IpAddr, standing: Standing, denied: &AccessDenie
 /// The same for a change that came through a proxy which does not vouch for an admin.
 pub fn relayed_refusal(node: &Node, ip: IpAddr, denied: &AccessDenied) -> AccessDenied {
     let remedy = format!(
-        "{ip} is not in this node's adminNetworks for requests through a proxy. List the proxy in the node's \
-         trustedProxies, and its client in the adminNetworks of both"
+        "{ip} is not in this node's adminNetworks for requests through a proxy. Connect from an operator's machine \
+         without the proxy. A shared proxy also works if it is in the node's trustedProxies, and you in the \
+         adminNetworks of both; never list an application's machine there"
     );
     with_remedy(node, ip, denied, remedy)
 }

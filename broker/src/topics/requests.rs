@@ -54,6 +54,11 @@ pub fn changes_no_topic(node: &Node, request: &Command) -> bool {
     topics.into_iter().all(|requested| topic::is_absent_or_same(node, requested))
 }
 
+/// Like [`changes_no_topic`], for `CREATE_NEW_TOPIC`.
+pub fn creates_open_topic(_: &Node, request: &Command) -> bool {
+    CreateTopic::read(request).ok().is_none_or(|requested| topic::is_open_to_others(&requested))
+}
+
 /// Like [`changes_no_topic`], for consumer groups.
 pub fn changes_no_group(node: &Node, request: &Command) -> bool {
     let code = dry_run::change(request.code).unwrap_or(request.code);

@@ -110,8 +110,17 @@ pub fn is_absent_or_same(node: &Node, requested: CreateTopic) -> bool {
     let existing = node.group.tables().topic(&requested.topic).cloned();
     match existing {
         Some(existing) => build_config(node, requested, Some(&existing)).is_ok_and(|topic| topic == existing),
-        None => requested.perm == perm::READ_WRITE,
+        None => is_open_to_others(&requested),
     }
+}
+
+/// Whether a new topic would neither refuse nor drop the messages of other applications.
+pub fn is_open_to_others(requested: &CreateTopic) -> bool {
+    let has_prefix = |text: &str, prefixes: [&str; 2]| prefixes.iter().any(|prefix| text.starts_with(prefix));
+    let mut attributes = requested.attributes.as_deref().unwrap_or_default().split(',');
+    requested.perm == perm::READ_WRITE
+        && !has_prefix(&requested.topic, [names::RETRY_PREFIX, names::DLQ_PREFIX])
+        && !attributes.any(|attribute| has_prefix(attribute, ["+retention.", "+quota."]))
 }
 
 /// Creates a topic, and never changes an existing one.

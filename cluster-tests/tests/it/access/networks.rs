@@ -340,6 +340,14 @@ async fn a_client_creates_what_is_absent_and_changes_nothing() {
     for closed in [create_topic("%RETRY%victim", 1).with("perm", 2), create_group(2).with_body(closed)] {
         assert!(error_of(&client, &leader, closed).await.contains("adminNetworks"));
     }
+    for code in [RequestCode::UPDATE_AND_CREATE_TOPIC, RequestCode::CREATE_NEW_TOPIC] {
+        let short_lived = create_topic("theirs", 1).with("attributes", "+retention.time=1s");
+        for request in
+            [create_topic("%DLQ%victim", 1), create_topic("theirs", 1).with("perm", 2), short_lived]
+        {
+            assert!(error_of(&client, &leader, Command { code, ..request }).await.contains("adminNetworks"));
+        }
+    }
     for (first, other) in
         [(create_topic("own", 2), create_topic("own", 3)), (create_group(2), create_group(3))]
     {
