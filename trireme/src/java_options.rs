@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use platform::Disk;
 use settings::{Entry, Notice, Place, Properties, Reader, Vocabulary};
 
@@ -84,9 +84,8 @@ pub(crate) fn value(name: &str) -> Option<String> {
 fn from_environment() -> anyhow::Result<Properties> {
     let mut options = Properties::new();
     for variable in JAVA_OPTION_VARS {
-        let text = std::env::var_os(variable).unwrap_or_default();
-        let words = shlex::split(&text.to_string_lossy())
-            .with_context(|| format!("{variable} has an unmatched quote"))?;
+        let text = std::env::var_os(variable).unwrap_or_default().to_string_lossy().into_owned();
+        let words = shlex::split(&text).with_context(|| format!("{variable} has an unmatched quote"))?;
         // Compose files often leave quotes around the whole list.
         let words = words
             .iter()
@@ -96,6 +95,13 @@ fn from_environment() -> anyhow::Result<Properties> {
             let (key, value) = option.split_once('=').unwrap_or((option, ""));
             options.set(key, value, Place::Environment(variable));
         }
+        // The shell's rules, or a typographic dash, may hide an option that would have protected a port.
+        let is_found =
+            |entry: &&Entry| entry.place == Place::Environment(variable) && entry.key.starts_with("tls.");
+        ensure!(
+            options.entries().iter().filter(is_found).count() >= text.matches("Dtls.").count(),
+            "{variable} has a TLS option that would be ignored; put a plain space and -D before each, and remove any #"
+        );
     }
     Ok(options)
 }

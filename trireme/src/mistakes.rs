@@ -5,8 +5,9 @@
 use anyhow::ensure;
 use settings::{Notice, is_typo_of};
 
-/// RocketMQ's properties that look like typos of ours, as of 4.9.8 to 5.5.0.
-const LOOKALIKES: [&str; 2] = ["haListenPort", "isEnableBatchPush"];
+/// RocketMQ's properties that look like typos of ours, up to 5.5.0.
+const LOOKALIKES: [&str; 4] =
+    ["haListenPort", "isEnableBatchPush", "mapedFileSizeCommitLog", "mapedFileSizeConsumeQueue"];
 
 /// Fails with all mistakes, or else [summarizes](settings::summarize) the notices.
 pub(crate) fn check(notices: &[Notice]) -> anyhow::Result<Vec<Notice>> {

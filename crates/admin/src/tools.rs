@@ -108,6 +108,10 @@ pub(crate) fn register_secret() -> anyhow::Result<Option<RegisterSecret>> {
 
 fn read(text: &[u8]) -> anyhow::Result<Tools> {
     let yaml = Yaml::read(text)?;
+    ensure!(
+        yaml.is_empty() || matches!(yaml, Yaml::Map(_)),
+        "expected lines such as `accessKey: NAME`, with an ASCII colon and a space after it"
+    );
     let user = match (yaml.text("accessKey"), yaml.text("secretKey")) {
         ("", "") => None,
         ("", _) => bail!("accessKey is missing"),
@@ -127,6 +131,10 @@ fn read(text: &[u8]) -> anyhow::Result<Tools> {
     };
     // Ignoring one of these would connect in plain text, or trust any server.
     for key in yaml.keys() {
+        let meant = ["accessKey", "secretKey"].into_iter().find(|name| settings::is_typo_of(key, name));
+        if let Some(name) = meant.filter(|name| !name.eq_ignore_ascii_case(key)) {
+            bail!("unknown key {key:?}; did you mean {name}?");
+        }
         let is_known = ["tls", "trustCertPath", "certPath", "keyPath"]
             .iter()
             .any(|known| known.eq_ignore_ascii_case(key));
@@ -172,7 +180,13 @@ mod tests {
         assert_eq!(read(b"accessKey:\nsecretKey:\n").unwrap(), Tools::default());
         assert!(read(b"accessKey: a").unwrap_err().to_string().contains("secretKey is missing"));
         assert!(read(b"tls: Yes").unwrap().tls.is_some() && read(b"tls: enforcing").is_err());
-        for unsafe_text in ["tsl: true", "trustCertPath: /ca.pem", "tls: true\ntrustPath: /ca.pem"] {
+        for unsafe_text in [
+            "tsl: true",
+            "tls:true",
+            "access_key: a",
+            "trustCertPath: /ca.pem",
+            "tls: true\ntrustPath: /ca.pem",
+        ] {
             assert!(read(unsafe_text.as_bytes()).is_err(), "{unsafe_text}");
         }
         let tls = read(b"tls: true\ntrustCertPath: /ca.pem").unwrap().tls.unwrap();

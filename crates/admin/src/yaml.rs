@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use saphyr::{MarkedYaml, ScalarStyle, YamlData, YamlLoader};
 use saphyr_parser::Parser;
 
@@ -20,7 +20,7 @@ pub(crate) enum Yaml {
 }
 
 impl Yaml {
-    /// Parses the first document of a file.
+    /// Parses a file with one document.
     ///
     /// # Errors
     /// If it is not valid YAML. The error includes the position.
@@ -33,11 +33,23 @@ impl Yaml {
         let mut loader = YamlLoader::<MarkedYaml<'_>>::default();
         loader.early_parse(false);
         loader.allow_duplicate_keys(true);
-        Parser::new_from_str(&text).load(&mut loader, false)?;
+        Parser::new_from_str(&text).load(&mut loader, true)?;
         if let Some(error) = loader.error() {
             bail!("{error}");
         }
-        loader.into_documents().first().map_or(Ok(Self::Text(String::new())), convert)
+        let mut root = Self::Text(String::new());
+        for document in loader.into_documents() {
+            let value = convert(&document)?;
+            if !value.is_empty() {
+                ensure!(
+                    root.is_empty(),
+                    "line {}: only one document is read; remove the ---",
+                    document.span.start.line()
+                );
+                root = value;
+            }
+        }
+        Ok(root)
     }
 
     /// Looks up a key case-insensitively. If it occurs twice, the later one wins, as in RocketMQ.
@@ -151,7 +163,7 @@ mod tests {
         assert_eq!(read.items("list"), [Yaml::Text("a".into()), Yaml::Text("b c".into())]);
         assert_eq!(read.items("maps")[0].text("b"), "2.0");
         assert_eq!(Yaml::read(b"").unwrap(), Yaml::Text(String::new()));
-        for bad in [&b"a: [1"[..], b"\xff", b"a: *b", &b"[".repeat(40_000)] {
+        for bad in [&b"a: [1"[..], b"\xff", b"a: *b", b"a: 1\n---\nb: 2", &b"[".repeat(40_000)] {
             assert!(Yaml::read(bad).is_err());
         }
         assert!(Yaml::read(&b"- ".repeat(40_000)).is_err());

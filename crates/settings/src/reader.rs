@@ -355,7 +355,10 @@ impl Reader {
             return None;
         }
         let is_intended = |name: &&str| is_typo_of(key, name) || is_rewording_of(key, name);
-        self.unset_security_settings().find(is_intended)
+        let name = self.unset_security_settings().find(is_intended)?;
+        // A path must not end up as a secret.
+        let is_its_file = |other: &&str| value.starts_with('/') && other.strip_suffix("File") == Some(name);
+        Some(self.unset_security_settings().find(is_its_file).unwrap_or(name))
     }
 
     /// The security setting whose line became part of this entry, because the line before it ends in a

@@ -18,6 +18,13 @@ impl Reader {
     pub fn secret(&mut self, name: &'static str, file_name: &'static str) -> Option<String> {
         let mut secret = self.confidential_text(name, file_name)?;
         if self.is_set(file_name) {
+            if secret.starts_with('#') && secret.trim_end().contains('\n') {
+                self.reject_value(
+                    file_name,
+                    "a file with the secret on its first line, but that is a comment",
+                );
+                return None;
+            }
             secret = secret.lines().next().unwrap_or_default().trim().to_owned();
         }
         let chars = secret.chars().count();

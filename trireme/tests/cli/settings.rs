@@ -33,6 +33,8 @@ fn tls_settings_in_java_options_and_in_the_tls_file_are_honored() {
             ),
             ("", "JAVA_OPT", "-Dtls.config.file=\"my tls.properties\"", true, "tls.server.mode=enforcing\n"),
             ("", "JAVA_OPT", "-Dtls.server.mode=enforcing '", false, "JAVA_OPT has an unmatched quote"),
+            ("", "JAVA_OPT", "-Xmx1g #x -Dtls.server.mode=enforcing", false, "would be ignored"),
+            ("", "JAVA_OPT", "\u{2013}Dtls.server.mode=enforcing", false, "would be ignored"),
             ("", "JAVA_OPT_EXT", enforcing, true, "tls.server.mode=enforcing\n"),
             ("", "JAVA_OPT", "-Dtls.config.file=tls.properties", true, "tls.server.mode=enforcing\n"),
             ("tls.config.file=tls.properties", "JAVA_OPT", "", true, "tls.server.mode=enforcing\n"),
@@ -82,6 +84,13 @@ fn a_file_gives_what_was_meant_or_names_its_line() {
         ("namesrv", b"bindAdress=127.0.0.1", false, "did you mean bindAddress?"),
         ("namesrv", b"listenPort=20000\nhaListenPort=20001", true, "listenPort=20000\n"),
         ("namesrv", &[&utf_16[..], b"bindAddress=::1\n"].concat(), false, "line 2: "),
+        ("namesrv", b"listenPort=20000\nregisterSecretPath=/etc/secret", false, "write registerSecretFile="),
+        (
+            "namesrv",
+            b"# A comment that is long enough\nregisterSecretFile=app.conf",
+            false,
+            "that is a comment",
+        ),
         ("proxy", b"namesrvAddr=ns:1\nlistenport=1", false, "did you mean listenPort?"),
     ] {
         let (succeeded, output) = print(dir.path(), role, conf, &[]);

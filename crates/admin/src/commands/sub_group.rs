@@ -258,14 +258,15 @@ impl AdminCommand for GetConsumerConfig {
         let admin = context.admin().await?;
         let info = admin.cluster_info().await?;
         let mut group_configs = Vec::new();
-        for data in info.broker_addr_table.values() {
-            let Some(addr) = data.leader_addr() else { continue };
-            let mut configs = admin.group_configs_at(addr).await?.subscription_group_table;
-            if let Some(config) = configs.remove(&self.group) {
-                let mut config = serde_json::to_value(config)?;
-                config["cluster"] = json!(data.cluster);
-                config["brokerName"] = json!(data.broker_name);
-                group_configs.push(config);
+        for cluster in info.cluster_addr_table.keys() {
+            for (name, addr) in admin.leaders_of_cluster(cluster).await? {
+                let mut configs = admin.group_configs_at(&addr).await?.subscription_group_table;
+                if let Some(config) = configs.remove(&self.group) {
+                    let mut config = serde_json::to_value(config)?;
+                    config["cluster"] = json!(cluster);
+                    config["brokerName"] = json!(name);
+                    group_configs.push(config);
+                }
             }
         }
         if group_configs.is_empty() {
