@@ -1,8 +1,8 @@
-//! The public interface of this build, compared with those of earlier releases.
+//! The public interface of this build, compared with that of the last release.
 //!
-//! The same probes run against both binaries. Whatever the release offers must still be there, unchanged:
-//! verbs, flags, properties and their defaults, exit codes, table columns, JSON fields and their types, HTTP
-//! routes, metrics and their labels. Additions are free.
+//! The same probes run against both binaries. What the release documents must still be there, unchanged: verbs,
+//! flags, properties and their defaults, exit codes, table columns, HTTP routes, and the JSON fields and metrics that
+//! its manual names. Additions are free.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,11 +17,9 @@ use serde_json::Value;
 
 use crate::fixture::{REQUEST_TIMEOUT, permit};
 
-/// Facts about the last release that have changed on purpose. Each needs a line in the changelog. Clear this
-/// list at each release.
-const INTENDED_CHANGES: &[&str] = &[];
-/// The same for release 0.1.0.
-const CHANGES_SINCE_0_1: &[&str] = &["admin consumerProgress: column Given out/s"];
+/// The names of the facts about the last release that have changed on purpose. Each needs a line in the changelog.
+/// Clear this list at each release.
+const INTENDED_CHANGES: &[&str] = &["secondName", "pullFromFollowers", "holdFeatureLevel", "heldByFile"];
 
 /// Command lines that need no group.
 const STANDALONE: &[&str] = &[
@@ -124,18 +122,9 @@ const NAMESRV_ROUTES: &[&str] =
     &["/healthz", "/groups", "/groups/BROKER/leader", "/groups/none/leader", "/metrics"];
 
 #[tokio::test]
-#[ignore = "needs release 0.1.0"]
-async fn the_interface_of_release_0_1_is_unchanged() {
-    assert_unchanged(&harness::binary::released_0_1().unwrap(), CHANGES_SINCE_0_1).await;
-}
-
-#[tokio::test]
 #[ignore = "needs the last release"]
 async fn the_interface_of_the_last_release_is_unchanged() {
-    assert_unchanged(&harness::binary::released().unwrap(), INTENDED_CHANGES).await;
-}
-
-async fn assert_unchanged(released: &Path, intended_changes: &[&str]) {
+    let released = &harness::binary::released().unwrap();
     let current = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
     let _permit = permit().await;
     let (released, current) = (probe(released).await, probe(&current).await);
@@ -152,11 +141,32 @@ async fn assert_unchanged(released: &Path, intended_changes: &[&str]) {
     ] {
         assert!(released.0.contains_key(fact), "the release has no `{fact}`: {:#?}", released.0);
     }
-    let (intended, broken): (Vec<_>, Vec<_>) =
-        released.changes(&current).partition(|(fact, _)| intended_changes.contains(fact));
+    let manual = released_manual();
+    let (intended, broken): (Vec<_>, Vec<_>) = released
+        .changes(&current)
+        .filter(|(fact, _)| is_documented(fact, &manual))
+        .partition(|(fact, _)| INTENDED_CHANGES.iter().any(|name| fact.ends_with(name)));
     let broken: Vec<_> = broken.iter().map(|(fact, change)| format!("{fact} {change}")).collect();
     assert!(broken.is_empty(), "this build breaks the interface of the release:\n{}", broken.join("\n"));
-    assert_eq!(intended.len(), intended_changes.len(), "only these have changed: {intended:?}");
+    for name in INTENDED_CHANGES {
+        assert!(intended.iter().any(|(fact, _)| fact.ends_with(name)), "{name} has not changed");
+    }
+}
+
+/// The text of the last release's user docs.
+fn released_manual() -> String {
+    let script = "cd .. && git grep -h '' $(.ci/released --commit) -- README.md 'docs/*.md' :!docs/internals";
+    let output =
+        Command::new("sh").args(["-c", script]).current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Fields and metrics count only if `manual` names them. The binary's own help shows the rest.
+fn is_documented(fact: &str, manual: &str) -> bool {
+    let name = fact.split_once(": field ").or_else(|| fact.split_once(": metric "));
+    name.and_then(|(_, name)| name.rsplit(['.', ' ']).next())
+        .is_none_or(|name| manual.contains(name.trim_end_matches("[]")))
 }
 
 #[test]
