@@ -124,13 +124,7 @@ impl KvConfig {
 fn read(disk: &dyn Disk, path: &Path) -> Result<Namespaces, KvError> {
     let io = |source| KvError::Io { action: "read", path: path.to_owned(), source };
     let format = |reason: String| KvError::Format { path: path.to_owned(), reason };
-    let file = disk.open(path, OpenMode::Read).map_err(io)?;
-    let bytes = file.len().map_err(io)?;
-    if bytes > FILE_BYTES_MAX {
-        return Err(format(format!("{bytes} bytes exceed the limit of {FILE_BYTES_MAX} bytes")));
-    }
-    let mut text = vec![0; bytes as usize];
-    file.read_exact_at(&mut text, 0).map_err(io)?;
+    let text = platform::read_file(disk, path, FILE_BYTES_MAX).map_err(io)?;
     if text.iter().all(u8::is_ascii_whitespace) {
         return Ok(Namespaces::new());
     }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use bucket::{Client, Location, retry_patiently};
+use bucket::{Client, Location, retry_if_stalled};
 use bytes::Bytes;
 use platform::Bucket;
 use store::archive::PartId;
@@ -21,8 +21,11 @@ impl<'a> Uploader<'a> {
     /// Fails unless the bucket can be listed.
     pub fn open(link: &'a BucketLink) -> Result<Self, RestoreError> {
         let open = || {
-            let client =
-                Client::new(Location::parse(&link.url).ok_or(io::ErrorKind::InvalidInput)?, &link.dir)?;
+            let client = Client::new(
+                Location::parse(&link.url).ok_or(io::ErrorKind::InvalidInput)?,
+                &link.dir,
+                bucket::Retries::Many,
+            )?;
             client.block_on(client.list(PartId::OBJECT_DIR)).map(|_| Self { link, client })
         };
         open().map_err(io_at(Path::new(&link.url)))
@@ -39,7 +42,7 @@ impl<'a> Uploader<'a> {
 
     pub fn put(&self, name: &str, contents: &Bytes) -> Result<(), RestoreError> {
         self.client
-            .block_on(retry_patiently(|| self.client.put(name, contents.clone())))
+            .block_on(retry_if_stalled(|| self.client.put(name, contents.clone())))
             .map_err(io_at(Path::new(&self.link.url)))
     }
 

@@ -135,13 +135,9 @@ pub fn bytes(bytes: u64) -> String {
     HumanBytes(bytes).to_string()
 }
 
-/// Formats a duration roughly, as in `45 s`, `3 min` or `2 h 5 min`.
+/// Formats a duration roughly, as in `45 seconds` or `2 hours`.
 pub fn duration(duration: Duration) -> String {
-    match duration.as_secs().max(1) {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7_200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h {} min", seconds / 3_600, seconds / 60 % 60),
-    }
+    indicatif::HumanDuration(duration.max(Duration::from_secs(1))).to_string()
 }
 
 #[cfg(test)]
@@ -156,10 +152,10 @@ mod tests {
             progress.line()
         };
         assert_eq!(line_at(0, 100), "copying: 100.00 MiB of 1.00 GiB");
-        assert_eq!(line_at(10, 124), "copying: 124.00 MiB of 1.00 GiB, 6 min left");
+        assert_eq!(line_at(10, 124), "copying: 124.00 MiB of 1.00 GiB, 6 minutes left");
         assert_eq!(line_at(40, 124), "copying: 124.00 MiB of 1.00 GiB", "stalled");
         assert_eq!(line_at(41, 0), "copying: 0 B of 1.00 GiB", "started over");
-        assert_eq!(line_at(42, 512), "copying: 512.00 MiB of 1.00 GiB, 1 s left");
+        assert_eq!(line_at(42, 512), "copying: 512.00 MiB of 1.00 GiB, 1 second left");
         assert_eq!(line_at(43, 2048), "copying: 2.00 GiB of 2.00 GiB");
     }
 }

@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use crate::error::convert;
 use crate::location::Location;
 use crate::profile::{self, Profile};
+use crate::retry::Retries;
 use crate::s3;
 
 /// For a request, or for one page of a listing. A transfer also gets a second per MiB.
@@ -45,6 +46,7 @@ pub struct Client {
 
 struct Connector {
     location: Location,
+    retries: Retries,
     /// Replaced when the profile changes, so that credentials can be rotated.
     s3: Mutex<Option<(Profile, Store)>>,
 }
@@ -56,7 +58,7 @@ struct Connector {
 pub fn open(url: &str, dir: &str) -> io::Result<Arc<dyn Bucket>> {
     let location =
         Location::parse(url).ok_or_else(|| io::Error::other(format!("expected {}", Location::SYNTAX)))?;
-    Ok(Arc::new(Client::new(location, dir)?))
+    Ok(Arc::new(Client::new(location, dir, Retries::Few)?))
 }
 
 impl Connector {
@@ -70,7 +72,7 @@ impl Connector {
                 let (profile, mut cached) = (profile::read()?, self.s3.lock());
                 let store = match cached.take() {
                     Some((known, store)) if known == profile => store,
-                    _ => Arc::new(s3::build(bucket, &profile)?),
+                    _ => Arc::new(s3::build(bucket, &profile, self.retries)?),
                 };
                 Ok(Arc::clone(&cached.insert((profile, store)).1))
             }
@@ -83,7 +85,7 @@ impl Client {
     ///
     /// # Errors
     /// If no thread can be started.
-    pub fn new(location: Location, dir: &str) -> io::Result<Self> {
+    pub fn new(location: Location, dir: &str, retries: Retries) -> io::Result<Self> {
         let base = match &location {
             Location::S3 { prefix, .. } => prefix,
             Location::Directory(_) => "",
@@ -96,7 +98,7 @@ impl Client {
                 .filter(|name| !name.is_empty())
                 .flat_map(|name| [name, "/"])
                 .collect(),
-            connector: Arc::new(Connector { location, s3: Mutex::default() }),
+            connector: Arc::new(Connector { location, retries, s3: Mutex::default() }),
             permits: Arc::new(Semaphore::new(REQUESTS_MAX)),
         })
     }

@@ -12,4 +12,4 @@ mod s3;
 
 pub use client::{Client, open};
 pub use location::Location;
-pub use retry::{retry, retry_patiently};
+pub use retry::{Retries, retry_if_stalled};

@@ -1,34 +1,42 @@
-//! Retries for backups and restores, where one failed request ends the whole command.
+//! How long requests are repeated.
 
 use std::io;
 use std::time::Duration;
 
-use platform::BucketRequest;
-use tokio::time::sleep;
+use object_store::{BackoffConfig, RetryConfig};
 
-/// The pauses before a request is repeated, in addition to the client's quick retries.
-const RETRY_PAUSES_S: [u64; 3] = [1, 2, 4];
-
-/// Repeats a request after transient errors. A timeout has taken long enough, and the other kinds of error are final.
-///
-/// # Errors
-/// Returns the error of the last attempt.
-pub async fn retry<T, F: Future<Output = io::Result<T>>>(request: impl Fn() -> F) -> io::Result<T> {
-    for pause_s in RETRY_PAUSES_S {
-        match request().await {
-            Err(error) if error.kind() == io::ErrorKind::Other => sleep(Duration::from_secs(pause_s)).await,
-            result => return result,
-        }
-    }
-    request().await
+/// How often the S3 client repeats a request after a transient error.
+#[derive(Clone, Copy)]
+pub enum Retries {
+    /// For under a second, so that a node's caller sees the cause instead of a timeout.
+    Few,
+    /// For about seven seconds, because one failed request ends a whole backup or restore.
+    Many,
 }
 
-/// Like [`retry`], but also repeats one timeout. A long restore must not fail because one connection has stalled.
+impl From<Retries> for RetryConfig {
+    fn from(retries: Retries) -> Self {
+        match retries {
+            Retries::Few => Self { max_retries: 3, ..Self::default() },
+            Retries::Many => Self {
+                backoff: BackoffConfig {
+                    max_backoff: Duration::from_secs(2),
+                    base: 4.0,
+                    ..BackoffConfig::default()
+                },
+                max_retries: usize::MAX,
+                retry_timeout: Duration::from_secs(7),
+            },
+        }
+    }
+}
+
+/// Repeats a request once if it misses its deadline. A long restore must not fail because one connection has stalled.
 ///
 /// # Errors
 /// Returns the error of the last attempt.
-pub async fn retry_patiently<T>(request: impl Fn() -> BucketRequest<T>) -> io::Result<T> {
-    match retry(&request).await {
+pub async fn retry_if_stalled<T>(request: impl Fn() -> platform::BucketRequest<T>) -> io::Result<T> {
+    match request().await {
         Err(error) if error.kind() == io::ErrorKind::TimedOut => request().await,
         result => result,
     }
@@ -44,11 +52,11 @@ mod tests {
     async fn a_denial_is_final_and_a_timeout_is_repeated_once() {
         for (kind, expected) in [(io::ErrorKind::PermissionDenied, 1), (io::ErrorKind::TimedOut, 2)] {
             let attempts = Cell::new(0);
-            let request = || -> BucketRequest<()> {
+            let request = || -> platform::BucketRequest<()> {
                 attempts.set(attempts.get() + 1);
                 Box::pin(async move { Err(kind.into()) })
             };
-            assert_eq!(retry_patiently(request).await.unwrap_err().kind(), kind);
+            assert_eq!(retry_if_stalled(request).await.unwrap_err().kind(), kind);
             assert_eq!(attempts.get(), expected);
         }
     }

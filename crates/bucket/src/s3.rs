@@ -3,12 +3,13 @@
 use std::io;
 use std::time::Duration;
 
+use object_store::ClientOptions;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::{ClientOptions, RetryConfig};
 use reqwest::Url;
 
 use crate::error::convert;
 use crate::profile::Profile;
+use crate::retry::Retries;
 
 /// The settings with which the library finds credentials without asking the instance metadata service.
 const CREDENTIALS: [&[&str]; 4] = [
@@ -18,11 +19,9 @@ const CREDENTIALS: [&[&str]; 4] = [
     &["container_credentials_full_uri", "container_authorization_token_file"],
 ];
 const OPTIONAL: [&str; 2] = ["session_token", "role_session_name"];
-/// With the library's backoff, these take under a second, so an operator sees the cause instead of a timeout.
-const RETRIES: usize = 3;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) fn build(bucket: &str, profile: &Profile) -> io::Result<AmazonS3> {
+pub(crate) fn build(bucket: &str, profile: &Profile, retries: Retries) -> io::Result<AmazonS3> {
     let has_credentials =
         CREDENTIALS.iter().any(|names| names.iter().all(|name| profile.contains_key(*name)));
     if !has_credentials && value(profile, &["ec2_metadata_disabled"])? != Some("false") {
@@ -51,7 +50,7 @@ pub(crate) fn build(bucket: &str, profile: &Profile) -> io::Result<AmazonS3> {
         .with_virtual_hosted_style_request(true)
         // Some compatible services lack `DeleteObjects`.
         .with_disable_bulk_delete(true)
-        .with_retry(RetryConfig { max_retries: RETRIES, ..RetryConfig::default() });
+        .with_retry(retries.into());
     for name in CREDENTIALS.concat().into_iter().chain(OPTIONAL) {
         if let Some(value) = value(profile, &[name])? {
             builder =
@@ -125,7 +124,11 @@ mod tests {
     #[test]
     fn credentials_must_be_complete_and_well_formed() {
         let build = |settings: &[_]| {
-            build("b", &profile(&[settings, &[("endpoint_url", "http://127.0.0.1:1")]].concat()))
+            build(
+                "b",
+                &profile(&[settings, &[("endpoint_url", "http://127.0.0.1:1")]].concat()),
+                Retries::Few,
+            )
         };
         assert!(build(&[("role_arn", "a")]).unwrap_err().to_string().contains("no credentials"));
         let error = build(&[("access_key_id", "a\nb"), ("secret_access_key", "s")]).unwrap_err();

@@ -77,7 +77,7 @@ test("binary and 4 MiB bodies are cut short, and download unchanged", async (t) 
     ]);
     assert.ok(body.equals(readFileSync(await download.path())));
   }
-  await assertShownAsText(page, "messages?topic=hostile", "4 MiB");
+  await assertShownAsText(page, "messages?topic=hostile", "4.00 MiB");
   assert.ok((await page.content()).length < 64 << 10);
 });
 

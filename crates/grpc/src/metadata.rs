@@ -94,7 +94,8 @@ impl Signature {
         };
         // Go and C++ append a region and a service.
         let user = item("Credential")?.split('/').next().filter(|user| !user.is_empty())?;
-        let mac = item("Signature").and_then(from_hex);
+        let mac =
+            item("Signature").and_then(|hex| data_encoding::HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).ok());
         Some(Self { user: user.to_owned(), date_time: date_time.map(str::to_owned), mac })
     }
 
@@ -116,12 +117,6 @@ impl std::fmt::Debug for Signature {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Signature").field("user", &self.user).finish_non_exhaustive()
     }
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let byte = |pair: &[u8]| Some((digit(pair.first()?)? * 16 + digit(pair.get(1)?)?) as u8);
-    text.as_bytes().chunks(2).map(byte).collect()
 }
 
 #[cfg(test)]

@@ -2,12 +2,7 @@
 
 /// Quotes one word for a POSIX shell.
 pub fn shell_quote(word: &str) -> String {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "%+,-./:=@_".contains(character);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
+    shlex::Quoter::new().allow_nul(true).quote(word).unwrap_or_default().into_owned()
 }
 
 #[cfg(test)]
@@ -19,10 +14,10 @@ mod tests {
         for (text, word) in [
             ("User:etl", "User:etl"),
             ("Topic:*", "'Topic:*'"),
-            ("%DLQ%g", "%DLQ%g"),
+            ("%DLQ%g", "'%DLQ%g'"),
             ("a|b", "'a|b'"),
             ("a b", "'a b'"),
-            ("x'; rm -rf /", r"'x'\''; rm -rf /'"),
+            ("x'; rm -rf /", r#""x'; rm -rf /""#),
             ("$(id)", "'$(id)'"),
             ("", "''"),
         ] {

@@ -83,16 +83,9 @@ impl<'de> Deserialize<'de> for Jump {
 
 fn parse(text: &str) -> Result<Duration, SpanError> {
     let text = text.trim();
-    let invalid = || SpanError::Duration { text: text.to_owned() };
-    let unit_at = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(invalid)?;
-    let (number, unit) = text.split_at(unit_at);
-    let number: u32 = number.parse().map_err(|_| invalid())?;
-    match unit {
-        "ms" => Ok(Duration::from_millis(number.into())),
-        "s" => Ok(Duration::from_secs(number.into())),
-        "m" => Ok(Duration::from_secs(60 * u64::from(number))),
-        _ => Err(invalid()),
-    }
+    let duration =
+        admin::time::parse_duration(text).ok().filter(|duration| duration.as_secs() <= u32::MAX.into());
+    duration.ok_or_else(|| SpanError::Duration { text: text.to_owned() })
 }
 
 #[cfg(test)]
@@ -105,6 +98,7 @@ mod tests {
         let cases = [
             ("500ms", 500, 0),
             ("15s", 15_000, 0),
+            ("1m30s", 90_000, 0),
             ("15s+-5s", 15_000, 5_000),
             ("2m +- 500ms", 120_000, 500),
         ];
@@ -112,7 +106,7 @@ mod tests {
             let expected = Span { mean: Duration::from_millis(mean), jitter: Duration::from_millis(jitter) };
             assert_eq!(Span::parse(text), Ok(expected), "{text}");
         }
-        for text in ["", "s", "15", "15 s+-", "1h", "-1s", "1s+-2s", "99999999999s"] {
+        for text in ["", "s", "15", "15 s+-", "-1s", "1s+-2s", "99999999999s"] {
             assert!(Span::parse(text).is_err(), "{text}");
         }
     }

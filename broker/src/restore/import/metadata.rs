@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::Buf;
-use platform::{Disk, OpenMode};
+use platform::Disk;
 use protocol::command::admin::{SetMessageRequestMode, SubscriptionGroupConfig};
 use protocol::json::{self, FromJson};
 use protocol::{names, perm, route};
@@ -269,19 +269,8 @@ impl ConfigDir<'_> {
 
 /// Reads a small file, unless it is missing.
 pub(super) fn read_file(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, ImportError> {
-    let file = match disk.open(path, OpenMode::Read) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        opened => opened.map_err(io_at(path))?,
-    };
-    let size = file.len().map_err(io_at(path))?;
-    if size > FILE_BYTES_MAX {
-        return Err(ImportError::TooLarge {
-            what: path.display().to_string(),
-            bytes: size,
-            limit: FILE_BYTES_MAX,
-        });
+    match platform::read_file(disk, path, FILE_BYTES_MAX) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        read => Ok(Some(read.map_err(io_at(path))?)),
     }
-    let mut bytes = vec![0; size as usize];
-    file.read_exact_at(&mut bytes, 0).map_err(io_at(path))?;
-    Ok(Some(bytes))
 }

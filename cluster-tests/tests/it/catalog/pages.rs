@@ -40,7 +40,7 @@ async fn create_and_change_a_topic(browser: &Browser, admin: &Admin, addr: &str)
             browser.get("topics").await.form("do/create-topic").with("name", name).with("type", "FIFO");
         browser.submit(&form.with("read", queues).with("write", queues)).await
     };
-    create("orders", "4").await.assert(200, "-t orders -r 4 -w 4 -p 6 -a +message.type=FIFO");
+    create("orders", "4").await.assert(200, "-t orders -r 4 -w 4 -p 6 -a '+message.type=FIFO'");
     create("orders", "2").await.assert(400, "already exists");
     create("a b", "2").await.assert(400, "only letters");
     create("empty", "0").await.assert(400, "between 1 and");

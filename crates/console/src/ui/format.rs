@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::sync::LazyLock;
 
+pub use admin::progress::bytes;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
@@ -36,18 +37,6 @@ pub fn decimal(number: f64) -> String {
 /// A rate: `12.5/s`.
 pub fn rate(lang: Lang, per_second: f64) -> String {
     decimal(per_second) + lang.pick("/s", "/秒")
-}
-
-/// A size in binary units: `1.5 GiB`.
-pub fn bytes(bytes: u64) -> String {
-    let mut size = bytes as f64;
-    for unit in ["B", "KiB", "MiB", "GiB"] {
-        if size < 1_024.0 {
-            return format!("{} {unit}", decimal(size));
-        }
-        size /= 1_024.0;
-    }
-    format!("{} TiB", decimal(size))
 }
 
 /// A duration in its largest sensible unit: `340 ms`, `12 s`, `5 min`, `3 h`, `2 d`.
@@ -124,7 +113,7 @@ mod tests {
             ["0", "999", "-81,220", "1,000,000"]
         );
         assert_eq!([0.0, 0.254, 10.0, 12.54, 1_204.4].map(decimal), ["0", "0.25", "10", "12.5", "1,204"]);
-        assert_eq!([0, 1_536, 1 << 40].map(bytes), ["0 B", "1.5 KiB", "1 TiB"]);
+        assert_eq!([0, 1_536, 1 << 40].map(bytes), ["0 B", "1.50 KiB", "1.00 TiB"]);
         assert_eq!(
             [340, 119_000, 120_000].map(|ms| duration(Lang::English, ms)),
             ["340 ms", "119 s", "2 min"]

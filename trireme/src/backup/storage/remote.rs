@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bucket::{Client, Location, retry, retry_patiently};
+use bucket::{Client, Location, Retries, retry_if_stalled};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use platform::{Bucket, BucketRequest, DiskLock, OsRng, RngSource};
@@ -37,7 +37,7 @@ impl Drop for LeaseGuard {
 impl Remote {
     /// Fails at once if the bucket cannot be listed.
     pub fn new(location: Location) -> io::Result<Self> {
-        let (url, client) = (location.to_string(), Arc::new(Client::new(location, "")?));
+        let (url, client) = (location.to_string(), Arc::new(Client::new(location, "", Retries::Many)?));
         client
             .block_on(client.list(super::objects::WRITER_DIR))
             .map_err(|error| io::Error::other(format!("cannot list {url}: {error}")))?;
@@ -57,30 +57,27 @@ impl Remote {
     }
 
     async fn write(&self, request: impl Fn() -> BucketRequest<()>) -> io::Result<()> {
-        retry(|| async {
-            self.lease.confirm().await?;
-            request().await
-        })
-        .await
+        self.lease.confirm().await?;
+        request().await
     }
 }
 
 impl Objects for Remote {
     fn list(&self, dir: &str) -> io::Result<Vec<(String, u64)>> {
         // A missing bucket must not pass for a missing file.
-        self.client.block_on(retry_patiently(|| self.client.list(dir))).map_err(io::Error::other)
+        self.client.block_on(retry_if_stalled(|| self.client.list(dir))).map_err(io::Error::other)
     }
 
     fn get(&self, requests: &[RangeRequest<'_>]) -> io::Result<Vec<Bytes>> {
         self.all(
             requests
                 .iter()
-                .map(|request| retry_patiently(|| self.client.get(request.name, request.range.clone()))),
+                .map(|request| retry_if_stalled(|| self.client.get(request.name, request.range.clone()))),
         )
     }
 
     fn get_record(&self, name: &str) -> io::Result<Bytes> {
-        self.client.block_on(retry_patiently(|| self.client.get_whole(name, RECORD_BYTES_MAX)))
+        self.client.block_on(retry_if_stalled(|| self.client.get_whole(name, RECORD_BYTES_MAX)))
     }
 
     fn put(&self, objects: Vec<(String, Vec<u8>)>) -> io::Result<()> {
@@ -94,7 +91,7 @@ impl Objects for Remote {
     }
 
     fn lock(&self) -> io::Result<Option<Box<dyn DiskLock>>> {
-        let is_acquired = self.client.block_on(retry(|| self.lease.acquire()))?;
+        let is_acquired = self.client.block_on(self.lease.acquire())?;
         Ok(is_acquired.then(|| Box::new(LeaseGuard(self.clone())) as _))
     }
 }
