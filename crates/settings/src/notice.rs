@@ -141,9 +141,9 @@ pub enum SettingError {
         /// Where it was set.
         place: Place,
     },
-    /// A security setting that became part of another value.
+    /// A setting that became part of another value.
     #[error(
-        "{place}: this value contains the security setting {name}, which would be ignored; put it on its own line, and check that the line before it does not end in a backslash"
+        "{place}: this value contains the setting {name}, which would be ignored; put it on its own line, and check that the line before it does not end in a backslash"
     )]
     Swallowed {
         /// The setting.

@@ -16,6 +16,12 @@ impl Reader {
     /// data.
     pub fn path(&mut self, name: &'static str, default: &Path) -> PathBuf {
         let default = default.display().to_string();
+        if self
+            .raw_value(name)
+            .is_some_and(|text| text.starts_with('%') || text.contains(" ;") || text.contains('\u{200b}'))
+        {
+            self.reject_value(name, "a path without a %VARIABLE%, a ; comment or a zero-width space");
+        }
         let text = self.raw_value(name).unwrap_or_default();
         if !(text.starts_with(['~', '$']) || text.contains("${")) {
             return self.text(name, &default).into();

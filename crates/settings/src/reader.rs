@@ -98,13 +98,15 @@ impl Reader {
     fn warn_about_syntax(&mut self, name: &str) {
         let written = self.raw_value(name).unwrap_or_default();
         let is_quoted =
-            ['"', '\''].iter().any(|quote| written.starts_with(*quote) && written.ends_with(*quote));
+            written.starts_with(['"', '\'', '“', '‘']) && written.ends_with(['"', '\'', '”', '’']);
         if has_comment(written) {
             self.warn_about(name, "includes the comment after it; a comment needs a line of its own");
         } else if written.contains("${") {
             self.warn_about(name, "contains a ${...} placeholder, which is not expanded");
         } else if is_quoted {
             self.warn_about(name, "includes the quotes around it");
+        } else if written.starts_with('=') {
+            self.warn_about(name, "starts with a second =");
         }
     }
 
@@ -324,6 +326,13 @@ impl Reader {
         self.errors.push(SettingError::Conflict { set, reason: reason.into() });
     }
 
+    /// Rejects a property for `reason` if it is set, whatever its value.
+    pub fn refuse(&mut self, name: &'static str, reason: String) {
+        if self.properties.get(name).is_some() {
+            self.reject(&[name], reason);
+        }
+    }
+
     /// Notes that a property has no effect, if it is set. The property must already have been read.
     pub fn note_no_effect(&mut self, name: &str) {
         if let Some(Entry { key, place, .. }) = self.properties.get(name) {
@@ -361,12 +370,12 @@ impl Reader {
         Some(self.unset_security_settings().find(is_its_file).unwrap_or(name))
     }
 
-    /// The security setting whose line became part of this entry, because the line before it ends in a
-    /// backslash.
+    /// The unset property that became part of this entry, because it is on the same line or the line before it ends
+    /// in a backslash.
     fn swallowed(&self, entry: &Entry) -> Option<&'static str> {
         let is_assigned = |rest: &str| rest.trim_start().starts_with('=');
-        self.unset_security_settings()
-            .find(|name| entry.value.split_once(name).is_some_and(|(_, rest)| is_assigned(rest)))
+        let mut unset = self.effective.iter().map(|known| known.name).filter(|name| !self.is_set(name));
+        unset.find(|name| entry.value.split_once(name).is_some_and(|(_, rest)| is_assigned(rest)))
     }
 
     fn unset_security_settings(&self) -> impl Iterator<Item = &'static str> {
@@ -388,7 +397,9 @@ impl Reader {
             }
             let is_new = earlier.is_none();
             seen.push(entry);
-            if let Some(name) = self.swallowed(entry).filter(|_| entry.key != "export") {
+            if let Some(name) =
+                self.swallowed(entry).filter(|_| entry.key != "export" || self.misspelled(entry).is_none())
+            {
                 self.errors.push(SettingError::Swallowed { name, place: entry.place.clone() });
             }
             if !is_new || self.effective.iter().any(|known| known.name == entry.key) {
@@ -462,6 +473,36 @@ mod tests {
             values.notices.iter().map(ToString::to_string).collect::<Vec<_>>(),
             [r#"b.conf line 3: off = "0" is treated as false, as in RocketMQ; use true or false"#]
         );
+    }
+
+    #[test]
+    fn a_property_inside_another_value_is_an_error() {
+        for text in ["dir=/data\\\nport=80", "dir=/data port = 80", "export port=80"] {
+            let mut reader = reader(text);
+            reader.text("dir", "");
+            reader.integer("port", 1, 1..=65535, "");
+            let error = reader.finish().unwrap_err().to_string();
+            assert!(error.contains("line 1: this value contains the setting port"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_path_with_the_syntax_of_another_format_is_reported_with_its_line() {
+        for (text, is_error) in [
+            ("dir=/data ; SSD", true),
+            ("dir=%HOME%/a", true),
+            ("dir=/a\u{200b}", true),
+            ("dir==/a", false),
+            ("dir=“/a”", false),
+        ] {
+            let mut reader = reader(text);
+            reader.optional_path("dir");
+            let finished = reader.finish();
+            assert_eq!(finished.is_err(), is_error, "{text}");
+            let report =
+                finished.map_or_else(|error| error.to_string(), |values| values.notices[0].to_string());
+            assert!(report.contains("b.conf line 1"), "{report}");
+        }
     }
 
     #[test]
