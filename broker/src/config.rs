@@ -14,6 +14,7 @@ pub(crate) mod machine;
 pub(crate) mod messages;
 pub(crate) mod network;
 pub(crate) mod quorum;
+pub(crate) mod removed;
 pub(crate) mod safety;
 pub(crate) mod storage;
 pub(crate) mod units;
@@ -97,7 +98,8 @@ impl BrokerConfig {
         let mut quorum = Quorum::read(&mut reader, &identity.broker_name);
         identity::check_role(&mut reader, quorum.is_group);
         let failover = Failover::read(&mut reader);
-        let network = Network::read(&mut reader, machine, &quorum, &failover);
+        let network = Network::read(&mut reader, machine, &quorum);
+        removed::reject(&mut reader);
         quorum.keep_to(network.listen.ip());
         let storage = Storage::read(&mut reader, machine);
         let messages = Messages::read(&mut reader, storage.segment_bytes);

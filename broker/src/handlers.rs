@@ -18,8 +18,8 @@ use crate::node::Node;
 use crate::request::{BatchHandler, HandlerFn, HandlerSpec, RetryPolicy, ServedBy, success};
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
-    access, admin, assignment, catalog, clients, compat, consumer, filter, lite, locks, lookup, pop, pull,
-    reply, retry, send, timer, topics, transaction, usage, why,
+    access, admin, assignment, catalog, clients, consumer, filter, lite, locks, lookup, pop, pull, reply,
+    retry, send, timer, topics, transaction, usage, why,
 };
 
 /// Wraps a handler that responds immediately.
@@ -108,9 +108,8 @@ const fn at_most_once(spec: HandlerSpec) -> HandlerSpec {
 }
 
 /// The retry policy for a single state change whose response carries nothing but success.
-const RETRY_CHANGE: RetryPolicy = RetryPolicy::BySequence(success_response, &RetryPolicy::Never);
-const RETRY_LITE: RetryPolicy =
-    RetryPolicy::BySequence(lite::wire::rebuild_response, &RetryPolicy::IfNotApplied);
+const RETRY_CHANGE: RetryPolicy = RetryPolicy::BySequence(success_response);
+const RETRY_LITE: RetryPolicy = RetryPolicy::BySequence(lite::wire::rebuild_response);
 
 #[expect(clippy::unnecessary_wraps, reason = "must match the signature of `RebuildResponse`")]
 fn success_response(request: &Command, _: &[Bytes]) -> Option<Command> {
@@ -133,13 +132,13 @@ const UPDATE_TOPIC_AND_GROUP: RequiredPermissions =
 
 /// Returns the row for a request code, or `None` if the code is not supported.
 pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
-    use RetryPolicy::{BySequence, Idempotent, IfNotApplied, Never, SearchLog};
+    use RetryPolicy::{BySequence, Idempotent, Never};
     Some(match request_code {
         code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE => {
-            batched(PRODUCE, BatchHandler { run: send::requests::send, fallback: compat::send::accept })
+            batched(PRODUCE, send::requests::send)
         }
         code::CONSUMER_SEND_MSG_BACK => leader_only(
-            BySequence(success_response, &SearchLog(compat::send_back_search::resolve)),
+            RETRY_CHANGE,
             &[Permission(Group, &[Sub])],
             async_handler!(retry::requests::send_back),
         ),
@@ -172,19 +171,19 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         // If a pop response is lost, its messages reappear when their invisible time expires.
         code::POP_MESSAGE => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::pop)),
         code::ACK_MESSAGE => {
-            let retry = BySequence(pop::requests::acked, &SearchLog(compat::ack_search::resolve));
+            let retry = BySequence(pop::requests::acked);
             leader_only(retry, CONSUME, async_handler!(pop::requests::ack))
         }
         // The response to a batch does not report expired receipts, so a retry looks the same.
         code::BATCH_ACK_MESSAGE => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::batch_ack)),
         code::CHANGE_MESSAGE_INVISIBLETIME => {
-            let retry = BySequence(pop::requests::invisible_changed, &IfNotApplied);
+            let retry = BySequence(pop::requests::invisible_changed);
             leader_only(retry, CONSUME, async_handler!(pop::requests::change_invisible))
         }
         code::RENEW_LEASES => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::renew)),
         // The entry that stores the dead letter also ends the lease, so a repeated request stores nothing.
         code::DEAD_LETTER_POPPED => {
-            let retry = BySequence(pop::requests::acked, &Idempotent);
+            let retry = BySequence(pop::requests::acked);
             leader_only(retry, CONSUME, async_handler!(pop::requests::dead_letter))
         }
         code::NOTIFICATION => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::notification)),

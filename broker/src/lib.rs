@@ -14,7 +14,6 @@ mod archive;
 mod assignment;
 mod catalog;
 mod clients;
-mod compat;
 pub mod config;
 mod consumer;
 mod delay;

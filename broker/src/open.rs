@@ -33,7 +33,6 @@ use crate::node::reader_pool::ReaderPool;
 use crate::node::registrar::Registrar;
 use crate::node::reserve::Reserve;
 use crate::node::routes::Routes;
-use crate::node::second_name::SecondName;
 use crate::node::services::access::addresses::Addresses;
 use crate::node::services::archiver::Archiver;
 use crate::node::services::backups::Backups;
@@ -45,7 +44,6 @@ use crate::node::services::pop::claims::QueueClaims;
 use crate::node::services::pop::waiters::{FORWARDED_POLLS_MAX, PopWaiters};
 use crate::node::services::pull::throttle::Throttle;
 use crate::node::services::pull::types::{HeldPull, HeldPulls};
-use crate::node::services::recent_removals::RecentRemovals;
 use crate::node::services::route_cache::RouteCache;
 use crate::node::services::send::buckets::Buckets;
 use crate::node::services::send::headroom::Headroom;
@@ -309,14 +307,12 @@ fn open_store(
         half_claims: TermClaims::default(),
         dead_letter_claims: TermClaims::default(),
         topic_updates: tokio::sync::RwLock::default(),
-        recent_removals: RecentRemovals::default(),
         routes: Routes::default(),
         group_address_alarm: Mutex::default(),
         drain_address_alarm: Mutex::default(),
         grpc_addresses: GrpcAddresses::default(),
         route_cache: RouteCache::default(),
         subscriptions: Subscriptions::default(),
-        second_name: SecondName::default(),
         peer_status: PeerStatus::default(),
         keeps_leadership: AtomicBool::default(),
         last_request_ms: AtomicU64::default(),
@@ -489,7 +485,6 @@ fn node_config(config: &BrokerConfig) -> NodeConfig {
     node.peer_secret_is_optional = quorum.peer_secret_is_optional;
     node.peer_certificates = config.peer_certificates();
     node.bootstrap = !quorum.joins_group;
-    node.hold_feature_level = quorum.hold_feature_level;
     // An entry must fit into one segment, including its header.
     node.entry_bytes_max = node.entry_bytes_max.min(storage.segment_bytes as usize - SEGMENT_OVERHEAD_BYTES);
     node

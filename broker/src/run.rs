@@ -23,15 +23,14 @@ use crate::delay;
 use crate::events::observer;
 use crate::frontend::admission::Admission;
 use crate::frontend::remoting::RemotingService;
-use crate::frontend::second_name::SecondNameService;
 use crate::frontend::session::SessionService;
 use crate::frontend::{self, http};
 use crate::handlers;
 use crate::housekeeping::watchdog::{Watchdog, is_available, successor};
 use crate::housekeeping::{
     access_changes, address_probe, disk, drain, grpc_gossip, log_start, member_change, own_file,
-    pause_detector, periodic, profiles, queue_flush, rates, registration, repair, retention, scrub,
-    second_name, shortage, step_down, system_topics,
+    pause_detector, periodic, profiles, queue_flush, rates, registration, repair, retention, scrub, shortage,
+    step_down, system_topics,
 };
 use crate::light;
 use crate::lite;
@@ -152,10 +151,6 @@ async fn run_until_shutdown(
     tasks.spawn(platform::in_current_group(light::expiry::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(settle::run(Arc::clone(&node))));
     tasks.spawn(platform::in_current_group(forward::run(Arc::clone(&node))));
-    if node.config.failover.second_name {
-        tasks.spawn(platform::in_current_group(second_name::assign(Arc::clone(&node), stopping.clone())));
-        tasks.spawn(platform::in_current_group(second_name::register(Arc::clone(&node), stopping.clone())));
-    }
     node.events.record_boot();
     tasks.spawn(platform::in_current_group(observer::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(store_offsets(Arc::clone(&node))));
@@ -269,27 +264,17 @@ async fn serve(
     let config =
         ServerConfig { idle_timeout: Duration::from_secs(network.idle_close_s), ..ServerConfig::default() };
     let service = || RemotingService { node: Arc::clone(node), table: handlers::spec_for };
-    let primary =
+    let ports =
         [(network.listen, "clients, listenPort"), (network.vip_listen, "old clients, listenPort - 2")];
-    let second = network.second_listen.into_iter().flatten();
-    let second = second.zip(["second name, listenPort + 1", "second name, listenPort - 1"]);
     let sessions = Arc::<Sessions>::default();
-    let primary = primary.map(|(addr, what)| {
+    let ports = ports.map(|(addr, what)| {
         let direct = Admission::new(node, handlers::spec_for, service());
         let sessions = Arc::clone(&sessions);
         (addr, what, Arc::new(SessionService { remoting: service(), sessions, direct }) as Arc<dyn Handler>)
     });
-    let second = second.map(|(addr, what)| {
-        (
-            addr,
-            what,
-            Arc::new(Admission::new(node, handlers::spec_for, SecondNameService(service())))
-                as Arc<dyn Handler>,
-        )
-    });
     let net =
         tls.wrap(tls::proxy_protocol::wrap(Arc::clone(&node.platform.net), network.trusted_proxies.clone()));
-    for (addr, what, handler) in primary.into_iter().chain(second) {
+    for (addr, what, handler) in ports {
         let server = Server::start(&*net, addr, handler, config.clone()).await;
         servers.push(server.map_err(|source| RunError::Listen { addr, what, source })?);
     }
@@ -325,11 +310,10 @@ async fn store_offsets(node: Arc<Node>) {
     node.group.offsets.clone().run(move || clock.wall_ms(), submit).await;
 }
 
-/// Registers with the name servers whenever topics change, if this node is the leader or holds the second
-/// name.
+/// Registers with the name servers whenever topics change, if this node is the leader.
 async fn register_on_topic_changes(node: Arc<Node>, mut topics: watch::Receiver<u64>) {
     while topics.changed().await.is_ok() {
-        if node.group.is_ready() || node.services.second_name.is_held() {
+        if node.group.is_ready() {
             node.registrar.trigger();
         }
     }

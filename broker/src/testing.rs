@@ -14,5 +14,5 @@ pub use crate::housekeeping::system_topics::create as create_system_topics;
 pub use crate::metrics::render as render_metrics;
 pub use crate::node::Node;
 pub use crate::node::member_call::ChangeRequest;
-pub use crate::state::{Change, GroupConfig, OffsetRow, RELOCATION_SINCE, SetUser, TopicConfig, User};
+pub use crate::state::{Change, GroupConfig, OffsetRow, SetUser, TopicConfig, User};
 pub use crate::usage::topics::report as topic_sizes;

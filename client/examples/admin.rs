@@ -1,6 +1,6 @@
 //! Creates a topic, lists its queues, and looks up a message by key and by id.
 //!
-//! Run with `cargo run -p client --example admin [NAMESRV] [TOPIC]`. The defaults are
+//! Run with `cargo run -p trireme-client --example admin [NAMESRV] [TOPIC]`. The defaults are
 //! `127.0.0.1:9876 AdminTest`.
 
 use std::error::Error;

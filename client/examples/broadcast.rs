@@ -1,7 +1,7 @@
 //! Runs two members of a broadcasting group. Each receives every message and stores its offsets in its own
 //! file.
 //!
-//! Run with `cargo run -p client --example broadcast [NAMESRV] [TOPIC]`. The defaults are
+//! Run with `cargo run -p trireme-client --example broadcast [NAMESRV] [TOPIC]`. The defaults are
 //! `127.0.0.1:9876 BroadcastTest`.
 
 use std::collections::HashSet;

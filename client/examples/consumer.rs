@@ -1,7 +1,7 @@
 //! Consumes as a member of a group, until Ctrl-C or until no message has arrived for `SECONDS`. Run the
 //! `producer` example to give it messages, and start a second consumer to see the queues rebalance.
 //!
-//! Run with `cargo run -p client --example consumer [NAMESRV] [TOPIC] [TAGS]
+//! Run with `cargo run -p trireme-client --example consumer [NAMESRV] [TOPIC] [TAGS]
 //! [SECONDS]`. The defaults are `127.0.0.1:9876 TopicTest '*' 10`.
 
 use std::collections::HashSet;

@@ -1,6 +1,6 @@
 //! Sends delayed messages, and recalls one before it is delivered.
 //!
-//! Run with `cargo run -p client --example later [NAMESRV] [TOPIC]`. The defaults are
+//! Run with `cargo run -p trireme-client --example later [NAMESRV] [TOPIC]`. The defaults are
 //! `127.0.0.1:9876 LaterTest`.
 
 use std::error::Error;

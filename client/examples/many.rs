@@ -1,6 +1,6 @@
 //! Sends in bulk with batches, compression, and asynchronous and oneway sends.
 //!
-//! Run with `cargo run -p client --example many [NAMESRV] [TOPIC]`. The defaults are
+//! Run with `cargo run -p trireme-client --example many [NAMESRV] [TOPIC]`. The defaults are
 //! `127.0.0.1:9876 ManyTest`.
 
 use std::error::Error;

@@ -1,7 +1,7 @@
 //! Sends the steps of several orders, keyed by order, and consumes them in order. At the end, it reports how
 //! many steps arrived out of order or more than once.
 //!
-//! Run with `cargo run -p client --example ordered [NAMESRV] [TOPIC]`. The defaults are
+//! Run with `cargo run -p trireme-client --example ordered [NAMESRV] [TOPIC]`. The defaults are
 //! `127.0.0.1:9876 OrderTest`.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! Processes tasks with a pop consumer. A task that is not acknowledged is redelivered, to any worker.
 //!
-//! Run with `cargo run -p client --example pop [NAMESRV] [TOPIC]`. The defaults are `127.0.0.1:9876 PopTest`.
+//! Run with `cargo run -p trireme-client --example pop [NAMESRV] [TOPIC]`. The defaults are `127.0.0.1:9876 PopTest`.
 
 use std::collections::HashMap;
 use std::error::Error;

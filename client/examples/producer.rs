@@ -1,7 +1,7 @@
 //! Sends 50 messages per second, and reports sends that fail, are slow, or reach a new leader. Start it
 //! against `trireme up` and kill the leader to watch a failover. `RUST_LOG=client=debug` shows each attempt.
 //!
-//! Run with `cargo run -p client --example producer [NAMESRV] [TOPIC]
+//! Run with `cargo run -p trireme-client --example producer [NAMESRV] [TOPIC]
 //! [COUNT]`. The defaults are `127.0.0.1:9876 TopicTest 500`.
 
 use std::error::Error;

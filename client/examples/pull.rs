@@ -1,7 +1,7 @@
 //! Reads a topic twice: with a pull consumer that chooses its own queues and offsets, and with a lite pull
 //! consumer in a group.
 //!
-//! Run with `cargo run -p client --example pull [NAMESRV] [TOPIC]`. The defaults are
+//! Run with `cargo run -p trireme-client --example pull [NAMESRV] [TOPIC]`. The defaults are
 //! `127.0.0.1:9876 PullTest`.
 
 use std::collections::HashSet;

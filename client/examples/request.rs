@@ -1,6 +1,6 @@
 //! Request-reply: a producer sends numbers, and a consumer replies with their squares.
 //!
-//! Run with `cargo run -p client --example request [NAMESRV] [TOPIC]`. The defaults are
+//! Run with `cargo run -p trireme-client --example request [NAMESRV] [TOPIC]`. The defaults are
 //! `127.0.0.1:9876 RequestTest`.
 
 use std::error::Error;

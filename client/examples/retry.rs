@@ -1,6 +1,6 @@
 //! Shows how failed messages are redelivered and finally dead-lettered.
 //!
-//! Run with `cargo run -p client --example retry [NAMESRV] [TOPIC]`. The defaults are
+//! Run with `cargo run -p trireme-client --example retry [NAMESRV] [TOPIC]`. The defaults are
 //! `127.0.0.1:9876 RetryTest`.
 
 use std::error::Error;

@@ -1,7 +1,7 @@
 //! Sends orders with properties, and consumes those that match an SQL92 expression. The broker does the
 //! filtering, so the other orders never cross the network.
 //!
-//! Run with `cargo run -p client --example sql [NAMESRV] [TOPIC]
+//! Run with `cargo run -p trireme-client --example sql [NAMESRV] [TOPIC]
 //! [EXPRESSION]`. The defaults are `127.0.0.1:9876 Orders "region = 'hangzhou' AND amount BETWEEN 20 AND
 //! 60"`.
 

@@ -1,7 +1,7 @@
 //! Measures transaction throughput, rolling back one transaction in ten. Kill the leader while it runs to see
 //! the broker check back on the transactions whose outcome was lost.
 //!
-//! Run with `cargo run --profile dist -p client --example transactions -- [NAMESRV] [SECONDS] [IN_FLIGHT]
+//! Run with `cargo run --profile dist -p trireme-client --example transactions -- [NAMESRV] [SECONDS] [IN_FLIGHT]
 //! [BODY_BYTES]`. The defaults are `127.0.0.1:9876 10 256 256`.
 
 use std::error::Error;

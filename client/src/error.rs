@@ -15,13 +15,6 @@ pub enum Outcome {
     Unknown,
 }
 
-impl Outcome {
-    /// The former name of [`Failed`](Self::Failed).
-    #[deprecated(note = "use `Outcome::Failed`")]
-    #[expect(non_upper_case_globals, reason = "callers use it like a variant")]
-    pub const NotDone: Self = Self::Failed;
-}
-
 /// An error from a client operation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

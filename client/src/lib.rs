@@ -123,7 +123,7 @@
 //!
 //! # Examples
 //!
-//! The examples run unchanged against `trireme up`, for instance `cargo run -p client --example producer`.
+//! The examples run unchanged against `trireme up`, for instance `cargo run -p trireme-client --example producer`.
 //! The others are `consumer`, `sql`, `ordered`, `many`, `pull`, `pop`, `broadcast`, `retry`, `later`,
 //! `request`, `transactions` and `admin`.
 

@@ -379,7 +379,6 @@ def cases_of(client):
         cases[role] = checks
     if client.language == "java":
         cases["java-namesrv"] = java_namesrv
-        cases["kill-second-name"] = kill
     if client.sends_same_again:
         cases["kill-once"] = kill_once
     cases["kill-restart"] = kill
@@ -389,8 +388,7 @@ def cases_of(client):
 
 # The cases that need a group of their own, and how it is made. In `kill` the dead node stays dead; elsewhere it is
 # started again at once, and may well be elected again.
-OWN_GROUP = {"kill": functools.partial(Group, restart=False), "java-namesrv": GroupBesideJava,
-             "kill-second-name": functools.partial(Group, restart=False, settings=["secondName=true"])}
+OWN_GROUP = {"kill": functools.partial(Group, restart=False), "java-namesrv": GroupBesideJava}
 
 
 def run_case(group, client, case, sizes, directory, count):

@@ -156,7 +156,7 @@ def prepare_rust(client):
 
 def prepare_trireme(client):
     # In the workspace and its own target directory: most of it has been built already.
-    build(client, [tool("cargo"), "build", "--locked", "--quiet", "-p", "client", "--example", "conformance"], HERE.parent)
+    build(client, [tool("cargo"), "build", "--locked", "--quiet", "-p", "trireme-client", "--example", "conformance"], HERE.parent)
     target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", HERE.parent / "target"))
     binary = client.home / "client"
     binary.unlink(missing_ok=True)  # a running one keeps its file

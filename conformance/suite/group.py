@@ -31,7 +31,6 @@ class Group:
         self.switches += ["--direct"] if direct else []
         for setting in settings:
             self.switches += ["--set", setting]
-        self.names = 2 if "secondName=true" in settings else 1
         self.process = None
         self.trimmed_topics = []
 
@@ -65,8 +64,7 @@ class Group:
         names = masters(self.namesrv())
         if not self.is_proxy_ready():
             return None
-        # A client that asks before the second name is there does not ask again for half a minute.
-        return leader if leader and leader["remoting"] in names and len(names) >= self.names else None
+        return leader if leader and leader["remoting"] in names else None
 
     def is_proxy_ready(self):
         """Whether `up` has reported the group as ready behind its proxy, if it has one."""

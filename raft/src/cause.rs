@@ -15,16 +15,13 @@ pub enum Cause {
     /// The disk of the node with this id is full.
     #[error("the disk of {} is full", crate::node_name(*.0))]
     DiskFull(crate::NodeId),
-    /// The peer's build does not know the call. The phrase starts the text.
-    #[error("failed to decode the call")]
-    UnknownCall,
 }
 
 impl Cause {
     /// Whether this is the cause of a peer's `refusal`.
     pub fn explains(self, refusal: &str) -> bool {
         match self {
-            Self::Excluded | Self::UnknownCall => refusal.starts_with(&self.to_string()),
+            Self::Excluded => refusal.starts_with(&self.to_string()),
             Self::Stranger | Self::DiskFull(_) => refusal.contains(&self.to_string()),
         }
     }
@@ -41,7 +38,6 @@ mod tests {
             (Cause::Stranger, "n3 is not known to n0"),
             (Cause::DiskFull(2), "the disk of n1 is full"),
             (Cause::DiskFull(12), "the disk of n11 is full"),
-            (Cause::UnknownCall, "failed to decode the call: unknown variant"),
         ];
         for (cause, _) in released {
             for (expected, text) in released {

@@ -81,8 +81,6 @@ pub struct NodeConfig {
     /// This node's addresses. They are sent to peers in the handshake, and the leader records them in the
     /// log.
     pub member: Member,
-    /// If set, this node does not raise the group's feature level while it is the leader.
-    pub hold_feature_level: bool,
     /// Maximum payload of an entry in bytes. Larger proposals are rejected.
     pub entry_bytes_max: usize,
     /// The secret that peers authenticate with. With `None`, anyone who can reach the port is trusted.
@@ -116,7 +114,6 @@ impl NodeConfig {
             metadata: Bytes::new(),
             shared_settings: String::new(),
             member: Member::default(),
-            hold_feature_level: false,
             entry_bytes_max: 16 << 20,
             peer_secret: None,
             peer_secret_is_optional: false,

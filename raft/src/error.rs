@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use store::LogPoint;
-use store::codec::LEVEL_ADVICE;
 
 use crate::config::ConfigError;
 use crate::state::apply::ApplyError;
@@ -42,16 +41,6 @@ pub enum ProposeError {
         needed: u64,
         /// Bytes that the log can still accept.
         left: u64,
-    },
-    /// The proposal combines messages and effects, which not every member supports yet.
-    #[error(
-        "messages with effects need feature level {needed}, but the group is at level {group}; {LEVEL_ADVICE}"
-    )]
-    FeatureLevel {
-        /// The required feature level.
-        needed: u16,
-        /// The group's feature level.
-        group: u16,
     },
     /// The node is stopped.
     #[error("the node is stopped")]

@@ -257,8 +257,6 @@ impl Node {
     ///
     /// The parts of `request` arrive concatenated. `time_limit` counts from the first poll.
     ///
-    /// The group's feature level must include the ordered lane, because older builds reject it.
-    ///
     /// # Errors
     /// See [`CallError`]: `NotSent` if no connection could be opened, `NoResponse` if it broke after the
     /// request was sent.
@@ -464,7 +462,7 @@ impl Node {
     /// Calls [`PeerHandler::probe`] of the node at `addr`, which need not be a member.
     ///
     /// # Errors
-    /// If it does not respond within five seconds. Older builds close the connection.
+    /// If it does not respond within five seconds.
     pub async fn probe(&self, node: NodeId, addr: &str, request: Bytes) -> Result<Bytes, CallError> {
         let response = self.shared.network.send_probe(node, addr, request).await;
         response.map_err(|error| CallError::NoResponse { node, reason: error.to_string() })

@@ -80,8 +80,6 @@ pub(crate) struct Observer {
     pub(crate) halted: watch::Receiver<Option<Halted>>,
     pub(crate) warnings: Warnings,
     pub(crate) level: FeatureLevel,
-    /// Whether this node does not raise the feature level while it is the leader.
-    pub(crate) holds_level: bool,
     pub(crate) blockers: Blockers,
     pub(crate) dead_leader_detector: Arc<DeadLeaderDetector>,
     pub(crate) log: LogReader,
@@ -230,21 +228,16 @@ impl Observer {
         // openraft counts the entries that a halted node skipped as applied.
         let applied_index =
             halted.as_ref().map_or_else(|| index(&metrics.last_applied), |halted| halted.applied_index);
-        let members = metrics.membership_config.nodes().map(|(id, _)| *id);
-        let is_level_held = self.level.is_held();
-        let awaits_level = !self.holds_level
-            && !is_level_held
-            && self.level.group() < codec::NUMBERED_SINCE
-            && self.network.common_level(members) >= codec::NUMBERED_SINCE;
+        let group_feature_level = self.level.group();
+        let awaits_level = group_feature_level < codec::LEVEL_MIN;
         let lease_start = quorum_acked.filter(|_| matches!(serving, Serving::Since { .. }) && !awaits_level);
         let freshness = self.network.catch_up().advance(applied_index, lease_start);
-        View {
+        let mut view = View {
             removed: self.exclusion(freshness.as_ref()),
             roster: self.network.roster(),
             change_waits_for: warnings.change_waits_for.filter(|_| is_leader),
             is_waiting_to_be_added: self.network.is_waiting_to_be_added(),
             freshness,
-            awaits_level,
             applied_index,
             term: metrics.current_term,
             role,
@@ -266,11 +259,21 @@ impl Observer {
             alarms: self.network.alarms(),
             configuration_differs: warnings.configuration,
             feature_level: codec::feature_level(),
-            group_feature_level: self.level.group(),
-            is_level_held,
+            group_feature_level,
+            is_level_held: self.level.is_held(),
             members: self.members(metrics),
             fatal,
+        };
+        // Only a leader of an older build confirms a state below that level.
+        if awaits_level && view.is_fresh() {
+            view.alarms.push(format!(
+                "this node serves no clients, because the leader keeps the group at feature level {group_feature_level} and \
+                 this build needs {}. Restart any node whose file has holdFeatureLevel without that, and run `trireme \
+                 admin upgrade finalize`",
+                codec::LEVEL_MIN
+            ));
         }
+        view
     }
 
     /// Why the group refuses this node. A peer's word counts only if no leader has contradicted it lately.

@@ -14,14 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::ClientWriteResult;
 use parking_lot::{Mutex, MutexGuard};
 use platform::mutants::is_active;
 use platform::watch;
 use store::LogReader;
-use store::codec::EFFECTS_SINCE;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -93,17 +91,10 @@ struct QueuedBytes {
 
 /// A proposal in the queue.
 struct QueuedProposal {
-    content: Content,
+    proposal: Proposal,
     /// The term in which it was queued. It is rejected in any other term.
     term: u64,
     caller: Caller,
-}
-
-enum Content {
-    /// Can be merged with other proposals.
-    Mergeable(Proposal),
-    /// Needs its own entry, because not every member supports effects yet.
-    Command(Bytes),
 }
 
 /// The caller of a proposal. If this is dropped without a response, the caller sees an unknown outcome.
@@ -121,15 +112,6 @@ struct Batch {
     callers: Vec<Caller>,
     retry_deadline: Instant,
     permit: Permit,
-}
-
-impl Content {
-    fn bytes(&self) -> usize {
-        match self {
-            Self::Mergeable(proposal) => proposal.bytes(),
-            Self::Command(bytes) => bytes.len(),
-        }
-    }
 }
 
 impl Proposer {
@@ -207,7 +189,7 @@ impl Proposer {
         if let Some(reason) = &view.halted {
             return Err(ProposeError::Halted(reason.clone()));
         }
-        if view.blocked_reason.is_some() {
+        if view.blocked_reason.is_some() || view.awaits_level() {
             return Err(ProposeError::NotLeader { leader: view.leader.filter(|_| !view.is_leader()) });
         }
         let is_wrong_term = required_term.is_some_and(|term| term != view.term) && !is_active("any-term");
@@ -216,8 +198,7 @@ impl Proposer {
         }
         let (unit_count, effect_count, priority) =
             (proposal.unit_count, proposal.effects.len(), proposal.priority);
-        let content = content_at(proposal, view.group_feature_level)?;
-        let bytes = content.bytes();
+        let bytes = proposal.bytes();
         if bytes > self.entry_bytes_max {
             return Err(ProposeError::TooLarge { bytes, limit: self.entry_bytes_max });
         }
@@ -236,7 +217,7 @@ impl Proposer {
         let (responder, receiver) = oneshot::channel();
         let caller = Caller { responder, unit_count, effect_count, _bytes: permit };
         self.queued_bytes.add(bytes);
-        self.queue.try_send(QueuedProposal { content, term: view.term, caller }).map_err(|error| {
+        self.queue.try_send(QueuedProposal { proposal, term: view.term, caller }).map_err(|error| {
             self.queued_bytes.subtract(bytes);
             match error {
                 mpsc::error::TrySendError::Full(_) => ProposeError::Overloaded,
@@ -244,19 +225,6 @@ impl Proposer {
             }
         })?;
         Ok(receiver)
-    }
-}
-
-/// Converts a proposal into the form that the group's feature level allows.
-fn content_at(mut proposal: Proposal, level: u16) -> Result<Content, ProposeError> {
-    if level >= EFFECTS_SINCE || proposal.effects.is_empty() {
-        return Ok(Content::Mergeable(proposal));
-    }
-    match proposal.effects.pop() {
-        Some(record) if proposal.effects.is_empty() && proposal.unit_count == 0 => {
-            Ok(Content::Command(record))
-        }
-        _ => Err(ProposeError::FeatureLevel { needed: EFFECTS_SINCE, group: level }),
     }
 }
 
@@ -291,13 +259,13 @@ impl QueuedBytes {
 impl Queue {
     fn try_recv(&mut self) -> Option<QueuedProposal> {
         let queued = self.receiver.try_recv().ok()?;
-        self.queued_bytes.subtract(queued.content.bytes());
+        self.queued_bytes.subtract(queued.proposal.bytes());
         Some(queued)
     }
 
     async fn recv(&mut self) -> Option<QueuedProposal> {
         let queued = self.receiver.recv().await?;
-        self.queued_bytes.subtract(queued.content.bytes());
+        self.queued_bytes.subtract(queued.proposal.bytes());
         Some(queued)
     }
 }
@@ -470,22 +438,14 @@ fn build_batch(
     mut permit: Permit,
 ) -> Batch {
     let retry_deadline = Instant::now() + RETRY_TIMEOUT;
-    let QueuedProposal { content, term, caller } = first;
-    let mut bytes = content.bytes();
-    let proposal = match content {
-        Content::Command(bytes) => {
-            permit.shrink_to(0);
-            let proposed = Proposed::Command(bytes);
-            return Batch { term, proposed, callers: vec![caller], retry_deadline, permit };
-        }
-        Content::Mergeable(proposal) => proposal,
-    };
+    let QueuedProposal { proposal, term, caller } = first;
+    let mut bytes = proposal.bytes();
     let (mut parts, mut count, mut callers) = (EntryParts::default(), 0, vec![caller]);
     merge(&mut parts, &mut count, proposal);
     while callers.len() < ENTRY_PROPOSALS_MAX {
         let Some(queued) = queue.try_recv() else { break };
         match queued {
-            QueuedProposal { content: Content::Mergeable(proposal), term: other_term, caller }
+            QueuedProposal { proposal, term: other_term, caller }
                 if other_term == term && bytes + proposal.bytes() <= queue.merged_bytes_max =>
             {
                 bytes += proposal.bytes();

@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use openraft::entry::RaftEntry;
 use platform::Platform;
 use store::{
@@ -136,7 +136,7 @@ impl RestoredLog {
             [Payload::Membership(sole_member()?), Payload::Proposed(Proposed::Group(raise.into()))];
         for (log_index, payload) in (0..).zip(payloads) {
             let entry = Entry::new(log_id(LogPoint { term: log_index, log_index }), payload);
-            self.append_own(entry.into_pending(1), log_index)?;
+            self.append_own(entry.into_pending(), log_index)?;
         }
         Ok(())
     }
@@ -178,8 +178,10 @@ impl RestoredLog {
     ///
     /// # Errors
     /// If the disk fails, or the command cannot be applied.
-    pub fn append_command(&mut self, command: Vec<u8>) -> Result<(), RebuildError> {
-        self.append_draft(EntryKind::Command, 0, BytesMut::from(Bytes::from(command)))
+    pub fn append_command(&mut self, command: &[u8]) -> Result<(), RebuildError> {
+        let mut effects = EffectList::default();
+        effects.push(0, 0, command);
+        self.append_entry(EntryKind::Units, 0, BytesMut::new(), effects)
     }
 
     /// Raises the feature level, unless it is that high already.
@@ -217,8 +219,18 @@ impl RestoredLog {
         unit_count: u32,
         payload: BytesMut,
     ) -> Result<(), RebuildError> {
+        self.append_entry(kind, unit_count, payload, EffectList::default())
+    }
+
+    fn append_entry(
+        &mut self,
+        kind: EntryKind,
+        unit_count: u32,
+        payload: BytesMut,
+        effects: EffectList,
+    ) -> Result<(), RebuildError> {
         let last = self.applied.ok_or_else(|| io::Error::other("the log is empty"))?;
-        let (log_index, term, effects) = (last.log_index + 1, last.term, EffectList::default());
+        let (log_index, term) = (last.log_index + 1, last.term);
         let draft = DraftEntry { log_index, term, kind, unit_count, payload: vec![payload], effects };
         self.append_own(PendingEntry::Draft(draft), log_index)
     }
@@ -302,10 +314,9 @@ impl RestoredLog {
         seal: Option<SealState>,
         kind: CheckpointKind,
     ) -> Result<Checkpoint, RebuildError> {
-        let feature_level = self.feature_level;
         let raft = RaftState {
-            membership: StoredMembershipRecord::of(&self.membership, feature_level),
-            feature_level,
+            membership: StoredMembershipRecord::of(&self.membership),
+            feature_level: self.feature_level,
         };
         let (read_seal, write) = self.apply.checkpoint();
         let staged =

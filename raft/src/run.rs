@@ -188,7 +188,6 @@ async fn start(
             .map_err(StartError::Thread)?;
 
     let network = Network::new(platform.clone(), &config, &files)?;
-    platform::spawn(Arc::clone(&network).upgrade_to_tls());
     let startup = StartupState::of(&config, &files, recovery.last.is_none(), recovery.may_have_lost_data);
     if startup.is_fenced() {
         network.set_fence(Fence::Closed);
@@ -392,7 +391,6 @@ impl NodeContext {
             halted: self.halted.clone(),
             warnings: self.warnings.clone(),
             level: self.files.level().clone(),
-            holds_level: self.config.hold_feature_level,
             blockers: self.files.blockers().clone(),
             dead_leader_detector: detector,
             log: self.files.reader().clone(),
@@ -458,7 +456,6 @@ impl NodeContext {
             node,
             own_member: self.config.own_member(),
             configured: self.config.members.clone(),
-            hold_level: self.config.hold_feature_level,
             network: Arc::clone(&self.network),
             raft: self.raft.clone(),
             level: self.files.level().clone(),

@@ -99,8 +99,6 @@ pub(crate) enum Proposed {
         slot: PartsSlot,
         count: u32,
     },
-    /// A command, for a group in which not every member supports effects.
-    Command(Bytes),
     /// A change to the group's own state.
     Group(Bytes),
 }
@@ -109,7 +107,6 @@ impl fmt::Display for Proposed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Units { count, .. } => write!(f, "{count} units"),
-            Self::Command(bytes) => write!(f, "command of {} bytes", bytes.len()),
             Self::Group(_) => f.write_str("group change"),
         }
     }
@@ -195,18 +192,15 @@ impl Entry {
         }
     }
 
-    /// Converts the entry for appending to the commitlog, encoding it for the given feature level.
-    pub(crate) fn into_pending(self, level: u16) -> PendingEntry {
+    /// Converts the entry for appending to the commitlog.
+    pub(crate) fn into_pending(self) -> PendingEntry {
         let mut effects = EffectList::default();
         let (kind, unit_count, payload) = match self.body {
             Body::Sealed(stored) => return PendingEntry::Sealed(stored),
             Body::Damaged => unreachable!("an appended entry was either proposed or received from a leader"),
             Body::Draft(Payload::Blank) => (EntryKind::Blank, 0, Vec::new()),
             Body::Draft(Payload::Membership(membership)) => {
-                (EntryKind::Membership, 0, vec![encode_membership(&membership, level)])
-            }
-            Body::Draft(Payload::Proposed(Proposed::Command(bytes))) => {
-                (EntryKind::Command, 0, vec![BytesMut::from(bytes)])
+                (EntryKind::Membership, 0, vec![encode_membership(&membership)])
             }
             Body::Draft(Payload::Proposed(Proposed::Group(bytes))) => {
                 (EntryKind::Group, 0, vec![BytesMut::from(bytes)])
@@ -294,7 +288,7 @@ impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for Callback<T> {
     }
 }
 
-/// The initial membership. It has no addresses, so that its bytes are the same on every node.
+/// The initial membership. The leader adds the addresses once it knows them.
 pub(crate) fn initial_members(ids: impl IntoIterator<Item = u64>) -> BTreeMap<u64, Member> {
     ids.into_iter().map(|id| (id, Member::default())).collect()
 }
@@ -307,7 +301,7 @@ pub(crate) struct MembershipRecord {
 }
 
 /// Version 1, which has no addresses.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct MembershipRecordV1 {
     configs: Vec<BTreeSet<u64>>,
     nodes: BTreeSet<u64>,
@@ -320,12 +314,6 @@ impl Record for MembershipRecord {
     const OLDEST: u16 = 1;
     const SINCE: u16 = 2;
     const BYTES_MAX: usize = 1 << 20;
-
-    fn encode_old(&self, _level: u16) -> Result<(u16, Vec<u8>), CodecError> {
-        let old =
-            MembershipRecordV1 { configs: self.configs.clone(), nodes: self.nodes.keys().copied().collect() };
-        Ok((1, codec::encode_body(Self::NAME, &old, Self::BYTES_MAX)?))
-    }
 
     fn decode_old(_version: u16, body: &[u8]) -> Result<Self, CodecError> {
         codec::decode_body(Self::NAME, body, Self::BYTES_MAX).map(|old: MembershipRecordV1| old.into())
@@ -366,16 +354,15 @@ impl TryFrom<MembershipRecord> for Membership {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredMembershipRecord {
     log_id: Option<(u64, u64)>,
-    /// A nested record, in a version that all members can read.
+    /// A nested record, which has its own version.
     membership: Vec<u8>,
 }
 
 impl StoredMembershipRecord {
-    /// Encodes `stored` for the given feature level.
-    pub(crate) fn of(stored: &StoredMembership, level: u16) -> Self {
+    pub(crate) fn of(stored: &StoredMembership) -> Self {
         Self {
             log_id: stored.log_id().map(|id| (id.leader_id.term, id.index)),
-            membership: encode_membership(stored.membership(), level).to_vec(),
+            membership: encode_membership(stored.membership()).to_vec(),
         }
     }
 }
@@ -389,8 +376,8 @@ impl TryFrom<StoredMembershipRecord> for StoredMembership {
     }
 }
 
-fn encode_membership(membership: &Membership, level: u16) -> BytesMut {
-    let encoded = codec::encode_at(&MembershipRecord::from(membership), level);
+fn encode_membership(membership: &Membership) -> BytesMut {
+    let encoded = codec::encode(&MembershipRecord::from(membership));
     let bytes = encoded.expect("a group has fewer than a thousand nodes, and their addresses are short");
     BytesMut::from(bytes.as_slice())
 }
@@ -403,13 +390,8 @@ pub(crate) fn decode_membership(bytes: &[u8]) -> Result<Membership, CodecError> 
 /// A non-empty membership for tests.
 #[cfg(test)]
 pub(crate) fn stored_membership_sample() -> StoredMembershipRecord {
-    let configs = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 4])];
-    let nodes = [1, 2, 3, 4].map(|id| (id, Member::default())).into();
-    let record = MembershipRecord { configs, nodes };
-    StoredMembershipRecord {
-        log_id: Some((3, 700)),
-        membership: codec::encode_at(&record, 1).expect("it is small"),
-    }
+    let membership = include_bytes!("../testdata/membership-v1.bin").to_vec();
+    StoredMembershipRecord { log_id: Some((3, 700)), membership }
 }
 
 #[cfg(test)]

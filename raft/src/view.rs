@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use platform::mutants::is_active;
+use store::codec::LEVEL_MIN;
 
 use crate::caught_up::Freshness;
 use crate::membership::identity::GroupId;
@@ -75,7 +76,6 @@ pub struct PeerView {
 
 /// A node's state at one point in time. Indexes are inclusive, and 0 if there is no such entry yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct View {
     /// The latest term that this node knows.
     pub term: u64,
@@ -99,8 +99,6 @@ pub struct View {
     pub(crate) serving: Serving,
     /// The known freshness of the node's applied state; see [`View::is_caught_up`].
     pub(crate) freshness: Option<Freshness>,
-    /// Whether it leads a group that is about to reach the feature level at which sends keep their order.
-    pub(crate) awaits_level: bool,
     /// The other nodes, ordered by id.
     pub peers: Vec<PeerView>,
     /// The voters, which may include this node.
@@ -203,10 +201,20 @@ impl PartialEq for TransferOffer {
 impl Eq for TransferOffer {}
 
 impl View {
-    /// Whether this node may serve and register as the leader: it has applied the first entry of its term,
-    /// and a majority has acknowledged it within the lease. The result expires with time, so check it for
-    /// each request.
+    /// Whether this node may serve and register as the leader: it has applied the first entry of its term, a
+    /// majority has acknowledged it within the lease, and the group has reached [`LEVEL_MIN`]. The result
+    /// expires with time, so check it for each request.
     pub fn is_ready(&self) -> bool {
+        !self.awaits_level() && self.has_lease()
+    }
+
+    /// Whether the applied feature level is too low for this build to serve.
+    pub fn awaits_level(&self) -> bool {
+        self.group_feature_level < LEVEL_MIN
+    }
+
+    /// Like [`View::is_ready`], at any feature level.
+    pub(crate) fn has_lease(&self) -> bool {
         match &self.serving {
             Serving::No | Serving::Disconnected { .. } => false,
             Serving::Alone => true,
@@ -222,8 +230,12 @@ impl View {
     /// permissions and the feature level are part of that state. The result expires with time, so check it
     /// for each request.
     pub fn is_caught_up(&self) -> bool {
-        self.is_current_leader()
-            || (self.stall_reason().is_none() && self.freshness.as_ref().is_some_and(Freshness::is_recent))
+        self.is_ready() || (!self.awaits_level() && self.is_fresh())
+    }
+
+    /// Whether a leader has recently confirmed the applied state, and nothing casts doubt on it.
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.stall_reason().is_none() && self.freshness.as_ref().is_some_and(Freshness::is_recent)
     }
 
     /// Why this node is not caught up, or `None` if it is.
@@ -235,6 +247,12 @@ impl View {
         let missing = self.known_commit_index.saturating_sub(self.applied_index);
         Some(match (self.stall_reason(), leader) {
             (Some(reason), _) => reason.to_owned(),
+            _ if self.is_fresh() || self.has_lease() => {
+                format!(
+                    "the group is at feature level {}, and must reach {LEVEL_MIN}",
+                    self.group_feature_level
+                )
+            }
             _ if self.is_leader() => "it is the leader, but a majority has not confirmed it yet".to_owned(),
             (_, None) => "no leader is known".to_owned(),
             (_, Some(PeerView { id, unreachable: Some(error), .. })) => {
@@ -263,11 +281,6 @@ impl View {
     /// Whether `node` is about to be removed, and should hand over its clients now.
     pub fn is_leaving(&self, node: NodeId) -> bool {
         self.roster.change.is_some_and(|change| change.remove == Some(node) && change.stage == Stage::Leaving)
-    }
-
-    /// Whether this node is a ready leader, so that its own state is the group's.
-    pub(crate) fn is_current_leader(&self) -> bool {
-        !self.awaits_level && self.is_ready()
     }
 
     /// The current term if [`View::is_ready`], and `None` otherwise.
@@ -305,7 +318,7 @@ mod tests {
     use super::*;
 
     fn leading(serving: Serving) -> View {
-        View { term: 1, role: Role::Leader, serving, ..View::default() }
+        View { term: 1, role: Role::Leader, serving, group_feature_level: LEVEL_MIN, ..View::default() }
     }
 
     /// After a pause, the process serves a queued request before anything has refreshed the view.
@@ -323,6 +336,13 @@ mod tests {
         assert!(leading(Serving::Alone).is_ready());
         assert!(!leading(Serving::No).is_ready());
         assert_eq!(leading(Serving::No).quorum_ack_age_ms(), None);
+    }
+
+    #[test]
+    fn a_leader_serves_nobody_below_the_lowest_level() {
+        let view = View { group_feature_level: LEVEL_MIN - 1, ..leading(Serving::Alone) };
+        assert!(view.has_lease() && !view.is_ready() && !view.is_caught_up());
+        assert_eq!(view.behind_reason().unwrap(), "the group is at feature level 9, and must reach 10");
     }
 
     /// Otherwise a deposed leader could still report a stale queue end after the transfer.

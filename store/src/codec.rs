@@ -27,27 +27,16 @@ const BODY_AT: usize = CRC_AT + size_of::<u32>();
 const _: () = assert!(BODY_AT == 12);
 
 /// The highest feature level this build supports. The first new record kind or version after a release raises
-/// it. A group starts writing the new records once all of its members can read them.
-///
-/// | level | adds |
-/// |---:|---|
-/// | 1 | everything that predates feature levels |
-/// | 2 | `membership` 2: member names and addresses |
-/// | 3 | entries with effects; `level-delivered` 1 |
-/// | 4 | `peer-request`: a forwarded request that is valid for one term only |
-/// | 5 | effects and tables for transactions, timers, pop, filters and related features |
-/// | 6 | `taken`: send sequence numbers in log entries; a dedicated connection for forwarded sends |
-/// | 7 | `pop-give-back`: returning a popped message without using up a delivery attempt |
-/// | 8 | `set-user`, `users`: access control; TLS between nodes that share a secret |
-/// | 9 | a replicated log start; peer health polling; `identity` 2: the store records the level |
-/// | 10 | send quotas: `set-user-attributes`, `user-attributes`, `sends-users`; the archive; light queues |
-/// | 11 | the records that `docs/internals/formats.md` lists for it |
+/// it. A group starts writing the new records once all of its members can read them. `docs/internals/formats.md`
+/// lists what each level adds.
 pub const FEATURE_LEVEL: u16 = 11;
+
+/// The lowest feature level at which this build serves, and that a peer's build must support. It still reads the
+/// records of all earlier levels.
+pub const LEVEL_MIN: u16 = 10;
+
 /// The first feature level at which entries can carry effects, and every command is an effect.
 pub const EFFECTS_SINCE: u16 = 3;
-
-/// The first feature level at which a forwarded request is valid for one term only.
-pub const TERM_OF_FORWARD_SINCE: u16 = 4;
 
 /// The first feature level with transactions, timers, pop and replicated filters.
 pub const MESSAGING_SINCE: u16 = 5;
@@ -60,9 +49,6 @@ pub const GIVE_BACK_SINCE: u16 = 7;
 
 /// The first feature level with users.
 pub const USERS_SINCE: u16 = 8;
-
-/// The first feature level at which nodes that share a secret use TLS.
-pub const TLS_SINCE: u16 = 8;
 
 /// The advice that ends every refusal caused by the group's feature level.
 pub const LEVEL_ADVICE: &str = "upgrade every node, then run `trireme admin upgrade finalize`";
@@ -98,15 +84,6 @@ pub trait Record: Serialize + DeserializeOwned {
     const SINCE: u16 = 1;
     /// Maximum encoded size, including the header. Nothing larger is written or allocated.
     const BYTES_MAX: usize;
-
-    /// Encodes the body for a group whose feature level is below `SINCE`. Returns the version used and the
-    /// body.
-    ///
-    /// # Errors
-    /// If no older version can represent the value.
-    fn encode_old(&self, level: u16) -> Result<(u16, Vec<u8>), CodecError> {
-        Err(CodecError::Level { name: Self::NAME, version: Self::VERSION, since: Self::SINCE, level })
-    }
 
     /// Decodes the body of a version in `OLDEST..VERSION`. The default decodes it as the current version,
     /// which is correct for an enum that has only gained variants at the end.
@@ -195,20 +172,6 @@ pub enum CodecError {
         /// The limit.
         limit: usize,
     },
-    /// Some members of the group cannot read this version yet.
-    #[error(
-        "{name} version {version} requires feature level {since}, but the group is at level {level}; {LEVEL_ADVICE}"
-    )]
-    Level {
-        /// The name of the record.
-        name: &'static str,
-        /// The version.
-        version: u16,
-        /// The required feature level.
-        since: u16,
-        /// The group's feature level.
-        level: u16,
-    },
     /// More bytes follow the record.
     #[error("{name}: {bytes} trailing bytes after the record")]
     TrailingBytes {
@@ -289,34 +252,6 @@ fn write_header(record: &mut [u8], kind: u16, version: u16) {
     header[BODY_BYTES_AT..CRC_AT].copy_from_slice(&(body.len() as u32).to_be_bytes());
     let crc = crc32c::crc32c_append(crc32c::crc32c(&header[..CRC_AT]), body);
     header[CRC_AT..].copy_from_slice(&crc.to_be_bytes());
-}
-
-/// Encodes `record` in a version that every member of a group at feature level `level` can read.
-///
-/// # Errors
-/// Same as [`encode`], or if no such version can represent the record.
-pub fn encode_at<R: Record>(record: &R, level: u16) -> Result<Vec<u8>, CodecError> {
-    if R::SINCE <= level {
-        return encode(record);
-    }
-    let (version, body) = record.encode_old(level)?;
-    let mut bytes = vec![0; BODY_AT];
-    bytes.extend_from_slice(&body);
-    write_header(&mut bytes, R::KIND, version);
-    Ok(bytes)
-}
-
-/// Encodes a bare body, for implementations of [`Record::encode_old`].
-///
-/// # Errors
-/// If it is too large.
-pub fn encode_body<T: Serialize>(
-    name: &'static str,
-    value: &T,
-    bytes_max: usize,
-) -> Result<Vec<u8>, CodecError> {
-    let encoded = options(bytes_max).serialize(value);
-    encoded.map_err(|error| CodecError::Content { name, reason: error.to_string() })
 }
 
 /// Decodes exactly one record.
@@ -435,12 +370,7 @@ mod tests {
         const NAME: &'static str = "crew";
         const VERSION: u16 = 3;
         const OLDEST: u16 = 2;
-        const SINCE: u16 = 2;
         const BYTES_MAX: usize = 100;
-
-        fn encode_old(&self, _level: u16) -> Result<(u16, Vec<u8>), CodecError> {
-            Ok((2, encode_body(Self::NAME, &self.name, Self::BYTES_MAX)?))
-        }
 
         fn decode_old(_version: u16, body: &[u8]) -> Result<Self, CodecError> {
             Ok(Self { name: decode_body(Self::NAME, body, Self::BYTES_MAX)?, oars: Vec::new() })
@@ -503,12 +433,6 @@ mod tests {
         assert!(
             error.is_unsupported() && error.to_string().contains("has version 3, this build reads 2 to 2")
         );
-    }
-
-    #[test]
-    fn older_feature_level_gets_the_older_version() {
-        assert_eq!(encode_at(&crew(), 1).unwrap(), encode(&OldCrew("thranites".into())).unwrap());
-        assert_eq!(encode_at(&crew(), 2).unwrap(), encode(&crew()).unwrap());
     }
 
     #[test]

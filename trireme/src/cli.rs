@@ -222,8 +222,7 @@ pub(crate) struct UpArgs {
     /// Do not restart processes that die
     #[arg(long)]
     pub no_restart: bool,
-    /// Run without a proxy, so that clients connect to the nodes; implied by secondName, pullFromFollowers
-    /// and groupAddress
+    /// Run without a proxy, so that clients connect to the nodes; implied by groupAddress
     #[arg(long)]
     pub direct: bool,
     /// Address that the demo page listens on. The page can kill nodes, so beyond loopback its link contains a

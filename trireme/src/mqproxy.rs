@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use client::protocol::Command;
 use client::protocol::command::session::{WATCH_LEADER, WatchResponse};
-use client::protocol::{Command, names};
 use client::{Admin, ClientConfig};
 use platform::Platform;
 use settings::{Endpoint, Entry, Notice, Place, Properties};
@@ -192,10 +192,7 @@ impl Listeners {
     /// Returns the names of the groups, and the gRPC address of the first one's leader.
     async fn discover(&self, admin: &Admin) -> anyhow::Result<(Vec<String>, Endpoint)> {
         let mut groups: BTreeMap<_, _> = admin.cluster_info().await?.broker_addr_table;
-        groups.retain(|name, group| {
-            names::first_name(name).is_none()
-                && self.cluster.as_ref().is_none_or(|cluster| *cluster == group.cluster)
-        });
+        groups.retain(|_, group| self.cluster.as_ref().is_none_or(|cluster| *cluster == group.cluster));
         let cluster = self.cluster.as_deref().unwrap_or("any cluster");
         let (name, group) =
             groups.first_key_value().with_context(|| format!("no broker of {cluster} is registered"))?;

@@ -68,11 +68,10 @@ fn check() -> Result<()> {
     deny()
 }
 
-/// Runs the ignored tests too, after building the releases that some of them need.
+/// Runs the ignored tests too, after building the release that some of them need.
 fn test_all(args: &[String]) -> Result<()> {
     let mut test = cargo("test --workspace --locked --profile ci --no-fail-fast -- --include-ignored");
     test.env("TRIREME_RELEASED", output(&mut command(".ci/released"))?);
-    test.env("TRIREME_RELEASED_0_1", output(command(".ci/released").arg("d48ed91"))?);
     run(test.args(args))
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::watch;
-use store::codec::USERS_SINCE;
 use tracing::{info, warn};
 
 use crate::access::users::ensure_super_user;
@@ -66,10 +65,9 @@ async fn create_as_leader(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) 
     }
     let mut views = node.group.raft.views();
     loop {
-        let can_create = |view: &raft::View| view.is_ready() && view.group_feature_level >= USERS_SINCE;
         let term = tokio::select! {
             biased;
-            ready = views.wait_for(can_create) => match ready {
+            ready = views.wait_for(raft::View::is_ready) => match ready {
                 Ok(view) => view.serving_term(),
                 Err(_) => return,
             },

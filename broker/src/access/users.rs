@@ -265,8 +265,7 @@ async fn put(node: &Node, ticket: Ticket, name: &str, user: Option<User>) -> Res
 }
 
 async fn commit(node: &Node, ticket: Ticket, effect: impl Record) -> Result<(), UserError> {
-    let level = node.group.views.borrow().group_feature_level;
-    let record = codec::encode_at(&effect, level).map_err(|error| SubmitError::Refused(error.to_string()))?;
+    let record = codec::encode(&effect).map_err(|error| SubmitError::Refused(error.to_string()))?;
     submit_effect(&node.group.raft, ticket, Proposal::command(record), SUBMIT_TIMEOUT).await?;
     Ok(())
 }

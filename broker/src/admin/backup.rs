@@ -108,7 +108,7 @@ pub async fn status(node: &Node) -> Result<SourceStatus, ServeError> {
         first_offset: first_offset.0,
         last_index: view.applied_index,
         end_offset: ends.committed.0,
-        log_start: if node.group.has_log_start() { node.group.log_start().0 } else { ends.min.0 },
+        log_start: node.group.log_start().0,
         as_of_ms,
         checkpoints: checkpoints.iter().map(|info| info.last.log_index).collect(),
         peers: others.map(|(_, member)| member.http.clone()).collect(),

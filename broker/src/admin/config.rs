@@ -5,7 +5,6 @@ use std::fmt::Write;
 use std::num::NonZero;
 
 use serde_json::json;
-use store::codec::{LEVEL_ADVICE, USERS_SINCE};
 
 use crate::access::users;
 use crate::archive::bucket::link;
@@ -58,13 +57,8 @@ pub enum ConfigError {
     BlackListed,
     #[error("the value of {name} has {bytes} bytes, which exceeds the limit of {VALUE_BYTES_MAX} bytes")]
     TooLong { name: String, bytes: usize },
-    #[error("accessMode={0} requires users, which need feature level {USERS_SINCE}; {LEVEL_ADVICE}")]
-    UsersUnsupported(String),
-    #[error(
-        "holdFeatureLevel is read only from a node's file; on a running group, use `trireme admin upgrade \
-         hold` and `trireme admin upgrade finalize`"
-    )]
-    HoldFeatureLevel,
+    #[error("{0}")]
+    Removed(String),
     #[error(
         "accessMode=enforce would lock everyone out because there is no super user; create one with \
          createUser -t Super"
@@ -100,8 +94,8 @@ pub async fn set(
     if properties.keys().any(|key| BLACK_LIST.contains(&key.as_str())) {
         return Err(ConfigError::BlackListed);
     }
-    if properties.contains_key("holdFeatureLevel") {
-        return Err(ConfigError::HoldFeatureLevel);
+    if let Some(advice) = properties.keys().find_map(|name| crate::config::removed::advice(name)) {
+        return Err(ConfigError::Removed(advice));
     }
     if let Some((name, value)) = properties.iter().find(|(_, value)| value.len() > VALUE_BYTES_MAX) {
         return Err(ConfigError::TooLong { name: name.clone(), bytes: value.len() });
@@ -164,10 +158,6 @@ fn check_permission(node: &Node, request: &Request, permission: u32) -> Result<(
 
 /// Rejects an access mode that would lock everyone out.
 fn check_mode(node: &Node, mode: &str) -> Result<(), ConfigError> {
-    let has_users = node.group.views.borrow().group_feature_level >= USERS_SINCE;
-    if mode != AccessMode::Off.name() && !has_users {
-        return Err(ConfigError::UsersUnsupported(mode.to_owned()));
-    }
     if mode == AccessMode::Enforce.name() && !users::has_super_user(&node.group.tables()) {
         return Err(ConfigError::NoSuperUser);
     }

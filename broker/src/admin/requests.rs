@@ -40,8 +40,7 @@ impl From<ConfigError> for RequestError {
             ConfigError::Submit(error) => return error.into(),
             ConfigError::BlackListed => code::NO_PERMISSION,
             ConfigError::TooLong { .. }
-            | ConfigError::UsersUnsupported(_)
-            | ConfigError::HoldFeatureLevel
+            | ConfigError::Removed(_)
             | ConfigError::NoSuperUser
             | ConfigError::AtFollower { .. }
             | ConfigError::Bucket(_)

@@ -16,8 +16,7 @@ const HEADROOM_BYTES_MAX: u64 = 2 << 30;
 pub(super) async fn watch(node: &Node) {
     loop {
         node.timer.tick(POLL_INTERVAL).await;
-        let is_active =
-            node.group.is_ready() && node.group.has_archive() && node.live().storage.clean_forcibly;
+        let is_active = node.group.is_ready() && node.live().storage.clean_forcibly;
         renew_overdraft(node, is_active);
         let find = || is_active.then(|| extent(node)).flatten();
         if find().is_some_and(|extent| node.group.log.ends().appended.0 + 2 * extent.bytes > extent.end) {

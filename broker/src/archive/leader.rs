@@ -50,7 +50,7 @@ pub(super) async fn run(node: &Arc<Node>) {
             arrivals.record(node.monotonic(), node.group.log.ends().committed);
             sample_at = node.monotonic() + RETRY_INTERVAL;
         }
-        let term = node.group.serving_term().filter(|_| node.group.has_archive());
+        let term = node.group.serving_term();
         if leader.take_if(|leader| Some(leader.writer.term) != term).is_some() {
             *node.services.archiver.leader.lock() = LeaderStatus::default();
             node.services.headroom.set_blocks([].into());

@@ -32,7 +32,9 @@ pub(super) async fn run(node: &Arc<Node>) {
         let version = node.group.tables().archive().next_change().version;
         let is_caught_up = node.group.is_caught_up();
         let current = (version, is_caught_up, node.group.archive.is_complete(), needs_spare(node));
-        if (seen.replace(current) == Some(current) && node.monotonic() < due) || !node.group.has_archive() {
+        if (seen.replace(current) == Some(current) && node.monotonic() < due)
+            || node.group.views.borrow().awaits_level()
+        {
             continue;
         }
         if let Err(error) = tidy(node).await.and(repair_all(node).await).and(fetch_footers(node).await)

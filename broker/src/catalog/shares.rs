@@ -100,7 +100,7 @@ fn most_common(mut sets: Vec<SubscriptionSet>) -> Vec<SubscriptionSet> {
 /// The shares of all nodes that answered.
 pub struct Shares {
     shares: Vec<NodeShare>,
-    /// The nodes that are down, too slow or too old to answer.
+    /// The nodes that are down, or too slow to answer.
     pub silent_nodes: Vec<String>,
 }
 

@@ -218,10 +218,9 @@ pub fn evict_revoked(node: &Node) {
 /// Removes the clients of a closed connection. If the connection was displaced, its consumers remain members
 /// for a grace period.
 pub fn on_disconnect(node: &Node, connection: &Connection) {
-    let is_shared = sync::is_shared(node);
     let left = {
         let mut clients = node.clients();
-        let is_displaced = is_shared && (connection.is_displaced() || clients.is_stopping);
+        let is_displaced = connection.is_displaced() || clients.is_stopping;
         let departure = if is_displaced { Departure::Displaced } else { Departure::Left };
         clients.disconnect(connection.id(), departure, sync::now_ms(node))
     };

@@ -18,13 +18,11 @@ use protocol::{Command, ResponseCode as code};
 
 use crate::access;
 use crate::clients::relay::{self, RelayError};
-use crate::clients::{heartbeat, limits, start, sync, view};
+use crate::clients::{heartbeat, limits, start, view};
 use crate::filter::is_sql;
 use crate::filter::{self, FilterError, replicated};
 use crate::node::clients::ClientInfo;
-use crate::node::leader::LEADER_TIMEOUT;
 use crate::node::{GrpcClient, Node};
-use crate::request::execute::{LeaderQuery, query_leader};
 use crate::request::{HandlerResult, Origin, Request, RequestError, Response, success};
 use crate::state::Action;
 
@@ -75,15 +73,6 @@ pub async fn consumer_list(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
         view::defer_to_leader(&node, &request).await.map_err(|_| RequestError::Disconnect)?
     {
         return Ok(response.into());
-    }
-    // Without a shared registry, the leader's list is authoritative. The local one is a fallback.
-    if !sync::is_shared(&node)
-        && !node.group.is_ready()
-        && let LeaderQuery::Response(reply) =
-            query_leader(&node, &request.origin, &request, LEADER_TIMEOUT, |_| true).await
-        && reply.code == code::SUCCESS
-    {
-        return Ok(reply.into());
     }
     let list = node.clients().consumers.member_list(&group);
     let list = list.ok_or_else(|| {

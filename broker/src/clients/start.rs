@@ -130,13 +130,12 @@ async fn store_topic(node: &Node, term: u64, group: &str, topic: &str) -> Result
         return Err(StartError::PartialCopy);
     }
     let starts = rewind_to_takeover(node, topic, choose(node, group, topic).await).await?;
-    let level = node.group.views.borrow().group_feature_level;
     // All parts are proposed at once, because the group is no longer new after the first.
     let mut proposed = Vec::new();
     for slice in starts.chunks(Pop::queues_max(group, topic, node.group.raft.entry_bytes_max())) {
         let pop = Pop::start_offsets(group, topic, slice, node.now_ms() as i64);
         node.group.reserve_space_for_pop(&pop)?;
-        let proposal = Proposal::command(codec::encode_at(&pop, level)?);
+        let proposal = Proposal::command(codec::encode(&pop)?);
         proposed.push(node.group.raft.propose_in_term(term, proposal));
     }
     for part in proposed {

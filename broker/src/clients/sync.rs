@@ -18,7 +18,7 @@ use tracing::{debug, info};
 
 use crate::clients::notify::{notify, notify_deferred};
 use crate::node::Node;
-use crate::node::clients::wire::{REGISTRY_SINCE, SyncRequest, SyncResponse};
+use crate::node::clients::wire::{SyncRequest, SyncResponse};
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::serving_peers;
 use crate::node::ticks::Ticks;
@@ -39,11 +39,6 @@ enum PollError {
     Codec(#[from] CodecError),
     #[error("the peer is starting or has been paused")]
     NotReady,
-}
-
-/// Whether the nodes of the group share their registries.
-pub fn is_shared(node: &Node) -> bool {
-    node.group.views.borrow().group_feature_level >= REGISTRY_SINCE
 }
 
 /// The other nodes of the group that may have clients.
@@ -90,10 +85,6 @@ pub async fn run(node: Arc<Node>, stopping: watch::Receiver<bool>) {
 }
 
 async fn mirror(node: Arc<Node>, peer: NodeId) {
-    let mut views = node.group.raft.views();
-    if views.wait_for(|view| view.group_feature_level >= REGISTRY_SINCE).await.is_err() {
-        return;
-    }
     loop {
         let (epoch, request) = {
             let mut clients = node.clients();
@@ -156,9 +147,6 @@ pub async fn handle_poll(node: &Node, peer: NodeId, request: SyncRequest) -> Pee
 /// the whole wait has lost its lease on this node's clients by then, and knows that its registry may be
 /// incomplete.
 pub async fn wait_for_peers(node: &Node) {
-    if !is_shared(node) {
-        return;
-    }
     let (version, mut acks) = {
         let clients = node.clients();
         (clients.version(), clients.acks())

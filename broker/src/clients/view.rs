@@ -18,7 +18,7 @@ use crate::request::{Request, RequestError};
 const LOCAL_WAIT: Duration = Duration::from_millis(200);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Whether this node's registry covers the whole group. It never does below feature level 9.
+/// Whether this node's registry covers the whole group.
 pub fn is_complete(node: &Node) -> bool {
     let leadership = {
         let view = node.group.views.borrow();
@@ -29,18 +29,15 @@ pub fn is_complete(node: &Node) -> bool {
         }
     };
     let peers = sync::peers(node);
-    sync::is_shared(node) && node.clients().is_complete(&peers, leadership, sync::now_ms(node))
+    node.clients().is_complete(&peers, leadership, sync::now_ms(node))
 }
 
 /// Returns the leader's response to `request` if this node's registry is incomplete, or `None` if this node
-/// should respond itself. Below feature level 9, it always does.
+/// should respond itself.
 ///
 /// # Errors
 /// Fails if no complete registry is available in time.
 pub async fn defer_to_leader(node: &Node, request: &Request) -> Result<Option<Command>, RequestError> {
-    if !sync::is_shared(node) {
-        return Ok(None);
-    }
     while !is_complete(node) {
         let waited = node.monotonic().saturating_sub(request.received_at);
         if waited >= FORWARD_TIMEOUT {

@@ -7,7 +7,7 @@ use protocol::proof::RegisterSecret;
 use settings::{Endpoint, HOST_AND_PORT, Reader};
 use tls::TrustedProxies;
 
-use super::{Failover, Machine, Quorum};
+use super::{Machine, Quorum};
 
 /// RocketMQ's VIP channel, which old clients use, is this far below `listenPort`.
 const VIP_PORT_OFFSET: u16 = 2;
@@ -36,8 +36,6 @@ pub struct Network {
     pub listen: SocketAddr,
     /// The VIP channel's port, two below `listen`.
     pub vip_listen: SocketAddr,
-    /// The client port and VIP port of the group's second name, if enabled: one above and one below `listen`.
-    pub second_listen: Option<[SocketAddr; 2]>,
     /// `httpAddress` and `httpPort` (extensions): status, health and metrics. Default `bindAddress` and
     /// `listenPort` + 2. `None` if the port is 0.
     pub http_listen: Option<SocketAddr>,
@@ -85,7 +83,7 @@ pub struct Network {
 }
 
 impl Network {
-    pub(super) fn read(reader: &mut Reader, machine: &Machine, quorum: &Quorum, failover: &Failover) -> Self {
+    pub(super) fn read(reader: &mut Reader, machine: &Machine, quorum: &Quorum) -> Self {
         let namesrv_addrs = read_namesrv_addrs(reader);
         let any = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
         let bind = reader.ip("bindAddress", any);
@@ -118,10 +116,6 @@ impl Network {
             namesrv_addrs,
             listen: SocketAddr::new(bind, port),
             vip_listen: SocketAddr::new(bind, port.saturating_sub(VIP_PORT_OFFSET)),
-            second_listen: failover.second_name.then(|| {
-                let second = port.saturating_add(1);
-                [second, second - VIP_PORT_OFFSET].map(|port| SocketAddr::new(bind, port))
-            }),
             http_listen: (http_port > 0).then(|| SocketAddr::new(http_ip, http_port)),
             grpc_listen: (grpc_port > 0).then(|| SocketAddr::new(bind, grpc_port)),
             grpc_candidates: Vec::new(),
@@ -165,12 +159,6 @@ impl Network {
         let shared =
             self.grpc_endpoints.iter().chain(&self.group_address).filter_map(|addr| Endpoint::parse(addr));
         own.into_iter().chain(shared.map(|addr| addr.host)).collect()
-    }
-
-    /// Returns the address advertised for the group's second name.
-    pub fn advertised_second_addr(&self) -> String {
-        Endpoint { host: self.advertised_host.clone(), port: self.listen.port().saturating_add(1) }
-            .to_string()
     }
 
     /// Replaces `brokerIP1` and `listenPort` in a live update with the `groupAddress` that they describe, and
@@ -258,13 +246,10 @@ fn read_register_period(reader: &mut Reader) -> u64 {
 type Listener = (&'static str, &'static [&'static str], Option<SocketAddr>);
 
 /// The listeners whose ports the configuration fixes.
-fn listeners(network: &Network, quorum: &Quorum) -> [Listener; 7] {
-    let second = network.second_listen.map_or([None; 2], |addrs| addrs.map(Some));
+fn listeners(network: &Network, quorum: &Quorum) -> [Listener; 5] {
     [
         ("listenPort", &["listenPort"][..], Some(network.listen)),
         ("listenPort - 2 for old clients", &["listenPort"], Some(network.vip_listen)),
-        ("listenPort + 1 for the second name", &["listenPort", "secondName"], second[0]),
-        ("listenPort - 1 for the second name", &["listenPort", "secondName"], second[1]),
         ("httpPort", &["httpPort", "listenPort"], network.http_listen),
         (
             "this node's port in dLegerPeers",

@@ -45,9 +45,6 @@ pub struct Quorum {
     pub lacks_secret: bool,
     /// `preferredLeaderId`: the node that should be the leader whenever possible. Default none.
     pub preferred_leader: Option<u64>,
-    /// `holdFeatureLevel` (extension): while this node leads, the group does not raise its feature level, so
-    /// a downgrade stays possible. Default false.
-    pub hold_feature_level: bool,
     /// `joinGroup` (extension): with an empty store, this node waits to be added to an existing group, and never
     /// forms one. Default false.
     pub joins_group: bool,
@@ -89,7 +86,6 @@ impl Quorum {
         if checks_certificates && peer_secret.is_none() {
             reader.reject(&["peerTls"], "TLS between nodes requires a peerSecret");
         }
-        let hold_feature_level = reader.safety_switch("holdFeatureLevel", false);
         let joins_group = read_join(reader, is_group, &peers);
         let copy_bytes_per_second =
             reader.integer("memberCopyBytesPerSecond", COPY_BYTES_PER_SECOND, 0..=1 << 40, "bytes");
@@ -138,7 +134,6 @@ impl Quorum {
         quorum.peer_secret = peer_secret;
         quorum.peer_secret_is_optional = is_optional;
         quorum.checks_certificates = checks_certificates;
-        quorum.hold_feature_level = hold_feature_level;
         quorum.joins_group = joins_group;
         quorum.copy_bytes_per_second = copy_bytes_per_second;
         quorum
@@ -179,7 +174,6 @@ impl Quorum {
             is_open: false,
             lacks_secret: false,
             preferred_leader: preferred.and_then(node_id),
-            hold_feature_level: false,
             joins_group: false,
             copy_bytes_per_second: COPY_BYTES_PER_SECOND,
             heartbeat_ms: timing[0],

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{AccessMode, BrokerConfig, FlushDiskType, HttpAccess};
 
-/// The replicated property that holds the group's values as JSON. Older builds ignore it.
+/// The replicated property that holds the group's values as JSON.
 pub const PROPERTY: &str = "groupSafetySettings";
 
 /// The safety settings of a file or a group. A greater value is stricter, and so is a shorter list.
@@ -101,37 +101,6 @@ impl SafetySettings {
 
     pub fn enforces_access(&self) -> bool {
         self.access_mode == AccessMode::Enforce
-    }
-
-    /// These values, replaced by those in `listing`, which is a node's response to `getBrokerConfig`.
-    #[must_use]
-    pub fn overridden_by(&self, listing: &str) -> Self {
-        let listed: BTreeMap<_, _> = listing.lines().filter_map(|line| line.split_once('=')).collect();
-        let codes = |list: &str| list.split(',').filter_map(|code| code.trim().parse().ok()).collect();
-        let mut own = self.clone();
-        for (&name, &value) in &listed {
-            match name {
-                "accessMode" => own.access_mode = AccessMode::from_name(value).unwrap_or(AccessMode::Off),
-                "httpAccess" => {
-                    own.http_access = serde_json::from_value(value.into()).unwrap_or(HttpAccess::Auto);
-                }
-                "authorizationEnabled" => {
-                    own.checks_permissions =
-                        value == "true" || listed.get("authenticationEnabled") == Some(&"false");
-                }
-                "authenticationWhitelist" => own.authentication_whitelist = codes(value),
-                "authorizationWhitelist" => own.authorization_whitelist = codes(value),
-                "flushDiskType" => own.is_sync_flush = value == "SYNC_FLUSH",
-                "fileReservedTime" => own.file_reserved_hours = value.parse().unwrap_or(0),
-                "cleanFileForciblyEnable" => own.keeps_unexpired = value == "false",
-                "tls.server.mode" => own.requires_tls = value == "enforcing",
-                "tls.server.need.client.auth" => own.requires_certificates = value == "require",
-                "transactionCheckMax" => own.transaction_checks_max = value.parse().unwrap_or(0),
-                "lockMaxLiveTime" => own.lock_lease_ms = value.parse().unwrap_or(0),
-                _ => {}
-            }
-        }
-        own
     }
 
     /// The next values of a group of `voters` nodes, of which those that responded have `files`.

@@ -27,13 +27,12 @@ use protocol::message::{self, MessageView, UnitError, UnitFields, properties};
 use protocol::names;
 use raft::{Priority, Proposal, ProposeError};
 use store::QueueOffset;
-use store::codec::{self, CodecError, EFFECTS_SINCE};
+use store::codec::{self, CodecError};
 use tracing::{debug, error, info, warn};
 
 use crate::light;
 use crate::node::Node;
 use crate::pull::verify::{self, QueueReadError, VerifiedEntry};
-use crate::state::legacy_delivery;
 use crate::state::{Change, LevelDelivered, Tables};
 use crate::stats::name as stat;
 use arrivals::{Arrivals, ClockReading};
@@ -151,9 +150,6 @@ enum DueBatch {
 enum Undeliverable {
     #[error("it has no REAL_TOPIC")]
     NoRealTopic,
-    /// The offset does not fit the legacy format that older members of the group read.
-    #[error("its offset {0} is above {max}", max = legacy_delivery::OFFSET_MAX)]
-    OffsetTooHigh(i64),
     #[error(transparent)]
     Malformed(#[from] UnitError),
     #[error("the delivered message of {bytes} bytes would exceed the entry limit of {limit} bytes")]
@@ -276,7 +272,6 @@ fn next_batch(
     };
     let first = node.group.tables().delay_progress(level).max(queue.min().0 as i64);
     let (mut payload, mut count, mut last_deleted) = (BytesMut::new(), 0, None);
-    let has_marks = node.group.views.borrow().group_feature_level < EFFECTS_SINCE;
     let units = queue.read(QueueOffset(first as u64), count_max)?;
     let mut last_verified = VerifiedEntry::default();
     let (limits, batch_bytes) = (node.group.release_limits(), node.group.release_batch_bytes());
@@ -325,8 +320,7 @@ fn next_batch(
             continue;
         }
         let before = payload.len();
-        let mark = has_marks.then_some((level, offset));
-        let outcome = deliver_record(&view, &node.group.tables(), mark, &mut payload).and_then(|()| {
+        let outcome = deliver_record(&view, &node.group.tables(), &mut payload).and_then(|()| {
             let bytes = payload.len() - before + EFFECT_BYTES;
             let limit = node.group.raft.entry_bytes_max();
             if bytes > limit {
@@ -347,7 +341,7 @@ fn next_batch(
         return Ok(last_deleted.map(|last| DueBatch::TopicDeleted { last }));
     }
     let mut proposal = Proposal::units(payload, count);
-    if !has_marks && !is_active("delivery-not-noted") {
+    if !is_active("delivery-not-noted") {
         let effect = codec::encode(&LevelDelivered { level, from: first, count });
         proposal = proposal.with_effect(effect?);
     }
@@ -371,25 +365,17 @@ pub fn readable_queue(tables: &Tables, topic: &str, queue_id: i32) -> i32 {
 fn deliver_record(
     view: &MessageView<'_>,
     tables: &Tables,
-    mark: Option<(i32, i64)>,
     units: &mut BytesMut,
 ) -> Result<(), Undeliverable> {
     let topic = view.property(properties::REAL_TOPIC).ok_or(Undeliverable::NoRealTopic)?;
     let queue_id = view.property(properties::REAL_QUEUE_ID).and_then(|id| id.parse().ok()).unwrap_or(0);
     let queue_id = readable_queue(tables, topic, queue_id);
-    let prepared_transaction_offset = match mark {
-        Some((_, offset)) if offset > legacy_delivery::OFFSET_MAX => {
-            return Err(Undeliverable::OffsetTooHigh(offset));
-        }
-        Some((level, offset)) => legacy_delivery::mark(level, offset),
-        None => 0,
-    };
     // Keep the properties unchanged, so that any accepted message still fits. As in RocketMQ, they include
     // the level, topic and queue; consumers read the level from them.
     let fields = UnitFields {
         topic,
         queue_id,
-        prepared_transaction_offset,
+        prepared_transaction_offset: 0,
         ..UnitFields::copy_of(view, &view.properties)
     };
     Ok(message::encode_unit(&fields, units)?)
@@ -447,7 +433,7 @@ mod tests {
                     units[index..].iter().find(|unit| unit.topic == topic && key(unit) == key(record));
                 let Some(expected) = expected else { continue };
                 let mut delivered = BytesMut::new();
-                deliver_record(record, &Tables::default(), None, &mut delivered).unwrap();
+                deliver_record(record, &Tables::default(), &mut delivered).unwrap();
                 let actual = message::parse(&delivered).unwrap();
                 assert_eq!(actual.properties, expected.properties);
                 assert_eq!(

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::BytesMut;
 use protocol::message::{self, MessageView, PROPERTIES_BYTES_MAX, UnitFields, properties};
 use protocol::names;
-use store::codec::MESSAGING_SINCE;
 
 use crate::node::Node;
 
@@ -20,7 +19,7 @@ const TIMER_PROPERTIES_BYTES: usize = 96;
 /// Appends a timer message for `record` that is due after `remaining`. Returns `false`, leaving `units`
 /// unchanged, if the record should stay in its level.
 pub fn append(node: &Node, record: &MessageView<'_>, remaining: Duration, units: &mut BytesMut) -> bool {
-    if remaining <= DUE_SOON || node.group.views.borrow().group_feature_level < MESSAGING_SINCE {
+    if remaining <= DUE_SOON {
         return false;
     }
     let (mut text, now_ms) = (record.properties.clone().into_owned(), node.now_ms());

@@ -156,7 +156,7 @@ impl Alarms {
             );
         }
         self.add(Kind::WeakSecurity, node.live.conflicts());
-        self.add(Kind::WeakSecurity, profiles::safety_alarms(node));
+        self.add(Kind::WeakSecurity, profiles::tls_alarm(node));
         self.add(Kind::Consensus, members_mismatch(node, view));
         // These are expected in the middle of a rolling change.
         self.add(Kind::Configuration, node.live.safety_differences(node.group.tables().properties()));

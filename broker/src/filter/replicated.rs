@@ -9,7 +9,7 @@ use protocol::command::pull::PullRequest;
 use protocol::subscription::{SQL92, SubscriptionData};
 use raft::Proposal;
 use sql92::Expression;
-use store::codec::{self, MESSAGING_SINCE};
+use store::codec;
 use tracing::debug;
 
 use crate::filter::compile;
@@ -31,9 +31,6 @@ pub fn involves_sql(node: &Node, heartbeat: &HeartbeatData) -> bool {
 /// heartbeats to every node.
 pub async fn replicate(node: &Node, heartbeat: &HeartbeatData) {
     let Some(term) = node.group.serving_term() else { return };
-    if node.group.views.borrow().group_feature_level < MESSAGING_SINCE {
-        return; // an old member could not decode them; heartbeats repeat every 30 s
-    }
     let groups: BTreeSet<&str> =
         heartbeat.consumer_data_set.iter().map(|data| data.group_name.as_str()).collect();
     for group in groups {

@@ -30,9 +30,6 @@ pub async fn route(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let (response, _) =
         select_ok(network.namesrv_addrs.iter().map(|addr| Box::pin(query(&node, addr, &request)))).await?;
     let mut route = TopicRouteData::read(&response.body)?;
-    let is_second_name = |name: &str| names::first_name(name) == Some(node.group.name());
-    route.broker_datas.retain(|group| !is_second_name(&group.broker_name));
-    route.queue_datas.retain(|queues| !is_second_name(&queues.broker_name));
     // The route then already has an address that was chosen for clients.
     let keeps_address =
         node.live().network.group_address.is_some() && network.combined_host == network.advertised_host;

@@ -41,11 +41,7 @@ pub trait Executor {
 
     /// Runs consecutive requests that share a [`HandlerFn::Batch`] handler. It must consume all of them.
     fn execute_batch(&self, node: &Arc<Node>, handler: BatchHandler, batch: Batch<'_>) {
-        if node.group.supports_sequences() {
-            (handler.run)(node, batch);
-        } else {
-            batch.for_each(|(request, sink)| (handler.fallback)(node, request, sink));
-        }
+        handler(node, batch);
     }
 }
 
@@ -136,7 +132,7 @@ impl Incoming {
     }
 
     fn is_handled_by(&self, handler: BatchHandler) -> bool {
-        self.batch_handler().is_some_and(|own| ptr::fn_addr_eq(own.run, handler.run))
+        self.batch_handler().is_some_and(|own| ptr::fn_addr_eq(own, handler))
     }
 }
 

@@ -9,5 +9,4 @@ pub mod peer;
 mod peer_notices;
 mod peer_replies;
 pub mod remoting;
-pub mod second_name;
 pub mod session;

@@ -24,7 +24,7 @@ use crate::frontend::dispatch::unsupported;
 use crate::frontend::http::status::build_status;
 use crate::frontend::peer_replies::PeerReplies;
 use crate::housekeeping::pause_detector;
-use crate::housekeeping::{backup_hold, grpc_gossip, profiles, rates, repair, retention, second_name};
+use crate::housekeeping::{backup_hold, grpc_gossip, profiles, rates, repair, retention};
 use crate::node::Node;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -142,13 +142,12 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         }
         Ok(PeerRequest::Propose(change)) => propose(&node, change).await,
         Ok(PeerRequest::ConfirmLeader) => confirm(&node).await,
-        Ok(PeerRequest::LogRange(_)) => PeerResponse::Failed(
-            "this version repairs the log by entry and does not serve byte ranges".into(),
-        ),
+        Ok(PeerRequest::LogRange(_) | PeerRequest::TakeSecondName { .. }) => {
+            PeerResponse::Refused("this call is retired".into())
+        }
         Ok(PeerRequest::Entries { first_index, next_index }) => {
             repair::serve_entries(&node, first_index, next_index).await
         }
-        Ok(PeerRequest::TakeSecondName { version }) => take_second_name(&node, version),
         Ok(PeerRequest::DeleteSegments(request)) => {
             retention::handle_peer_request(&node, from, request).await
         }
@@ -189,21 +188,9 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         }
         Err(error) => {
             warn!(from, %error, "failed to decode a call from a peer");
-            PeerResponse::Failed(format!("{}: {error}", raft::Cause::UnknownCall))
+            PeerResponse::Failed(format!("failed to decode the call: {error}"))
         }
     })
-}
-
-/// Accepts the second name unless this node is draining or lagging, in which case the leader picks another
-/// node.
-fn take_second_name(node: &Node, version: i64) -> PeerResponse {
-    if !node.config.failover.second_name || node.services.routes.is_draining() || !node.group.is_caught_up() {
-        return PeerResponse::Refused("this node cannot accept the second name".into());
-    }
-    let now = node.monotonic();
-    node.services.second_name.grant(version, now + second_name::LEASE_DURATION);
-    node.services.routes.record_second_name(now);
-    PeerResponse::Accepted
 }
 
 async fn confirm(node: &Node) -> PeerResponse {

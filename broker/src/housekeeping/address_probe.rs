@@ -26,8 +26,6 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Shorter failures may be a restart or an election.
 const ALARM_DELAY: Duration = Duration::from_secs(3);
-/// The nodes of a group at this feature level all answer probes.
-const PROBES_SINCE: u16 = 10;
 /// How often to check whether an address still demands a client certificate. Its server logs each failed handshake.
 const RENEGOTIATE_INTERVAL: Duration = Duration::from_secs(600);
 const RESPONSE_BYTES_MAX: usize = 4 << 10;
@@ -216,7 +214,6 @@ fn judge(node: &Node, response: &Command) -> Result<(), Fault> {
         None if response.code != ResponseCode::REQUEST_CODE_NOT_SUPPORTED => {
             Err(Fault::Rejected { remark: response.remark.clone().unwrap_or_default() })
         }
-        None if view.group_feature_level < PROBES_SINCE => Ok(()),
         None => Err(Fault::NotANode),
     }
 }

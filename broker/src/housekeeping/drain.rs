@@ -24,7 +24,6 @@ use crate::node::Node;
 use crate::node::routes::ROUTE_REFRESH_TIMEOUT;
 use crate::node::standing::Standing;
 use crate::node::ticks::Ticks;
-use crate::pull;
 
 /// The longest that a drain takes.
 pub const DRAINED_WITHIN: Duration = REDIRECT_DELAY.saturating_add(ROUTE_REFRESH_TIMEOUT);
@@ -40,9 +39,6 @@ pub fn set_draining(node: &Arc<Node>, is_draining: bool) {
     node.services.routes.set_draining(is_draining, node.monotonic());
     // Publish immediately, because another node that wants to drain may be about to ask.
     step_down::publish(node);
-    if is_draining && node.pulls_from_followers() {
-        pull::finish_all(node);
-    }
 }
 
 /// Explains why the group would lose its quorum without this node. Returns `None` if it would not, or if this
@@ -77,8 +73,7 @@ pub async fn quorum_risk(node: &Node) -> Option<String> {
 
 /// Returns how long clients may still need this node, or `None` if it is not draining.
 pub fn time_remaining(node: &Node) -> Option<Duration> {
-    let has_readers = node.config.failover.pull_from_followers;
-    let by_route = node.services.routes.remaining_drain_time(has_readers, node.monotonic())?;
+    let by_route = node.services.routes.remaining_drain_time(node.monotonic())?;
     let by_redirect = match time_redirecting(node) {
         Some(elapsed) if elapsed < REDIRECT_DELAY || node.connection_count() > 0 => {
             DRAINED_WITHIN.saturating_sub(elapsed)

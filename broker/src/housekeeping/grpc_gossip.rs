@@ -11,8 +11,6 @@ use crate::node::Node;
 use crate::node::grpc_addresses::AddressTable;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 
-/// Builds below this feature level do not serve gRPC, and would log each request as an error.
-const GRPC_SINCE: u16 = 9;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// An address only changes when its node restarts, and that node then reports it unasked.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -41,19 +39,13 @@ fn is_member(node: &Node, id: NodeId) -> bool {
     id == node.group.node_id() || node.group.views.borrow().peers.iter().any(|peer| peer.id == id)
 }
 
-fn state(peer: &PeerView) -> (NodeId, bool, u16) {
-    (peer.id, peer.health.is_some(), peer.feature_level)
+fn state(peer: &PeerView) -> (NodeId, bool, bool) {
+    (peer.id, peer.health.is_some(), peer.metadata.is_empty())
 }
 
 /// Returns false if the exchange should be retried soon.
 async fn exchange(node: &Node, peer: &PeerView) -> bool {
     if peer.metadata.is_empty() {
-        return true;
-    }
-    if peer.feature_level < GRPC_SINCE {
-        if node.services.grpc_addresses.set(peer.id, None) {
-            node.registrar.trigger();
-        }
         return true;
     }
     let Some(theirs) = call(node, peer.id).await else { return peer.health.is_none() };

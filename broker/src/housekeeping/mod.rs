@@ -29,7 +29,6 @@
 //! | `retention.rs` | decides when segments are deleted |
 //! | `retention_pins.rs` | finds the messages that keep old segments alive |
 //! | `scrub.rs` | reads the whole log in the background to find damage |
-//! | `second_name.rs` | assigns and registers the group's second name |
 //! | `shortage.rs` | handles a node that is short of space while the others have room |
 //! | `step_down.rs` | transfers leadership away from a node that cannot serve |
 //! | `system_topics.rs` | creates RocketMQ's built-in topics and groups |
@@ -62,7 +61,6 @@ pub mod repair;
 pub mod retention;
 pub mod retention_pins;
 pub mod scrub;
-pub mod second_name;
 pub mod shortage;
 pub mod step_down;
 pub mod system_topics;

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use platform::watch;
-use protocol::{Command, RequestCode};
 use raft::{NodeId, PeerView, node_name};
 use store::backup::DiskUsage;
 use tracing::{info, warn};
@@ -20,16 +19,11 @@ use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::services::profiles::Profile;
 use crate::node::submit::Ticket;
 use crate::node::ticks::Ticks;
-use crate::request::forward::query_node;
 use crate::state::Change;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// No build below this feature level has a profile, and every build above it has one.
-const LEVEL_MIN: u16 = 9;
-/// How long to leave alone a build that has none, since it logs each request.
-const UNSUPPORTED_BACKOFF: Duration = Duration::from_secs(60);
 
 /// Surveys the voters regularly, and whenever this node has caught up or become the leader, until shutdown.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
@@ -42,7 +36,6 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         let Some(term) = role.filter(|_| has_changed || node.monotonic() >= due) else { continue };
         due = node.monotonic() + SURVEY_INTERVAL;
         let profiles = survey(&node).await;
-        check_older_builds(&node, &profiles).await;
         if let Some(term) = term {
             record_settings(&node, term, profiles).await;
         }
@@ -123,55 +116,13 @@ pub async fn survey(node: &Node) -> BTreeMap<NodeId, Profile> {
 }
 
 async fn query(node: &Node, peer: &PeerView) -> Option<(NodeId, Profile)> {
-    if peer.feature_level > LEVEL_MIN {
-        node.services.profiles.lock().unsupported_at.remove(&peer.id);
-    }
-    let rejected_at = node.services.profiles.lock().unsupported_at.get(&peer.id).copied();
-    if peer.feature_level < LEVEL_MIN
-        || rejected_at.is_some_and(|at| node.monotonic() < at + UNSUPPORTED_BACKOFF)
-    {
-        return None;
-    }
     let before_ms = node.now_ms();
     match node.call_peer(peer.id, &PeerRequest::Profile, RESPONSE_TIMEOUT).await? {
         PeerResponse::Profile(json) => {
             Some((peer.id, serde_json::from_str::<Profile>(&json).ok()?.received(before_ms, node.now_ms())))
         }
-        PeerResponse::Failed(reason) if raft::Cause::UnknownCall.explains(&reason) => {
-            node.services.profiles.lock().unsupported_at.insert(peer.id, node.monotonic());
-            None
-        }
         _ => None,
     }
-}
-
-/// Raises an alarm for each setting in which a voter of an older build, which goes only by its file, is too weak.
-async fn check_older_builds(node: &Node, profiles: &BTreeMap<NodeId, Profile>) {
-    let mut older = node.group.views.borrow().voters.clone();
-    older.retain(|id| {
-        !profiles.contains_key(id) && node.services.profiles.lock().unsupported_at.contains_key(id)
-    });
-    let (request, own_addr) =
-        (Command::request(RequestCode::GET_BROKER_CONFIG), node.config.network.store_host);
-    let mut alarms = Vec::new();
-    for id in older {
-        // A silent peer has an alarm of its own.
-        let Some(response) = query_node(&node.group, id, own_addr, &request, RESPONSE_TIMEOUT).await else {
-            continue;
-        };
-        let properties = node.group.tables().properties().clone();
-        let Some(group) = SafetySettings::recorded(&properties) else { break };
-        let theirs = group.overridden_by(&String::from_utf8_lossy(&response.body));
-        alarms.extend(theirs.differences(&theirs.within(&group, &properties), &properties).iter().map(
-            |text| {
-                format!(
-                    "{} runs an older release with {text}; correct its file, or upgrade it",
-                    node_name(id)
-                )
-            },
-        ));
-    }
-    node.services.profiles.lock().weak_older_builds = alarms;
 }
 
 /// Whether the group has light queues on, if that must change. One file turns them off, and only all files on again.
@@ -225,15 +176,13 @@ pub fn delay_levels_alarm(node: &Node) -> Option<String> {
     })
 }
 
-/// The differences in safety settings at which a rolling restart must stop.
-pub fn safety_alarms(node: &Node) -> Vec<String> {
-    let profiles = node.services.profiles.lock();
-    let tls = node.live.has_weaker_tls().then(|| {
+/// An alarm if this node cannot apply its group's TLS settings. A rolling restart must stop at it.
+pub fn tls_alarm(node: &Node) -> Option<String> {
+    node.live.has_weaker_tls().then(|| {
         "this node cannot apply its group's TLS settings, and serves no clients; its file needs TLS enabled, and \
          tls.server.trustCertPath for client certificates"
             .to_owned()
-    });
-    profiles.weak_older_builds.iter().cloned().chain(tls).collect()
+    })
 }
 
 /// Whether the wall clock has not jumped, and a majority agrees with it.

@@ -24,9 +24,6 @@ const LAG_INTERVAL: Duration = Duration::from_secs(3);
 /// number of offsets.
 const LAG_PAUSE_FACTOR: u32 = 50;
 
-/// An older build would log each request for its samples as an error.
-const COPIES_SINCE: u16 = 10;
-
 /// Takes a sample every second until shutdown.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let lag = Mutex::new(None);
@@ -77,7 +74,7 @@ async fn copy_peers(node: &Node, mut ticks: Ticks) {
     let mut copied_until = BTreeMap::new();
     while ticks.next().await {
         let mut peers = node.group.views.borrow().peers.clone();
-        peers.retain(|peer| peer.health.is_some() && peer.feature_level >= COPIES_SINCE);
+        peers.retain(|peer| peer.health.is_some());
         let copies = peers.iter().map(|peer| copy(node, peer.id, copied_until.get(&peer.id).copied()));
         let copied = join_all(copies).await;
         copied_until.extend(copied.into_iter().flatten());

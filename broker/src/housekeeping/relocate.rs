@@ -21,7 +21,7 @@ use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::ticks::Ticks;
 use crate::pull::relocated::locate;
 use crate::pull::verify::VerifiedEntry;
-use crate::state::{COPY_QUEUE, RELOCATION_SINCE, Relocate};
+use crate::state::{COPY_QUEUE, Relocate};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of messages copied per log entry.
@@ -33,9 +33,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     while ticks.next().await {
         let Some(term) = node.group.serving_term() else { continue };
         let bound = node.group.release_limits().move_below;
-        let is_supported = node.group.views.borrow().group_feature_level >= RELOCATION_SINCE;
-        if is_supported
-            && bound > node.group.log.ends().min
+        if bound > node.group.log.ends().min
             && let Err(error) = relocate_below(&node, term, bound).await
         {
             warn!(%error, "failed to relocate half messages and popped messages; retrying");

@@ -88,10 +88,6 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
     let wanted = wanted.unwrap_or_default();
     let (unpinned, pins) = unpinned_bound(node, wanted)?;
     report_pins(node, pins);
-    if !node.group.has_log_start() {
-        let limit = backup_hold::local_limit(node, unpinned);
-        return Ok(log_start::purge(node, limit.unwrap_or(unpinned)).await?);
-    }
     // An operator's request applies to the whole group, regardless of this node's own copy of the log.
     let (before, cause) = match cause {
         _ if by_operator => (u64::MAX, DeletionCause::Operator),
@@ -237,12 +233,9 @@ async fn decide(
         DeletionCause::DiskPressure => short_majority(node, from, before).await,
         _ => None,
     };
-    if node.group.has_archive() {
-        let mut status = node.services.archiver.leader.lock();
-        status.is_expiry_requested |= request.cause == DeletionCause::Operator;
-        if short.is_some() {
-            return Ok(respond(status.stalled.clone()));
-        }
+    node.services.archiver.leader.lock().is_expiry_requested |= request.cause == DeletionCause::Operator;
+    if short.is_some() {
+        return Ok(respond(node.services.archiver.leader.lock().stalled.clone()));
     }
     let (cause, allowed) = match request.cause {
         // One segment at a time, since a partial copy asks for more than the group needs to delete.
@@ -268,8 +261,7 @@ async fn decide(
         DeletionCause::DiskPressure => shortage::describe_short(short.unwrap_or_default()),
     };
     let (tables, log_ms) = (node.group.tables().clone(), node.log_retention_ms());
-    if node.group.has_archive() && tables.topics().any(|topic| tables.retention(&topic.name).outlives(log_ms))
-    {
+    if tables.topics().any(|topic| tables.retention(&topic.name).outlives(log_ms)) {
         node.services.archiver.leader.lock().expired_below = Some((start, reason, log_ms));
         if cause == DeletionCause::Operator {
             let mut views = node.group.raft.views();

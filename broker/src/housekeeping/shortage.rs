@@ -29,7 +29,7 @@ const REFILL_DELAY: Duration = Duration::from_secs(20);
 /// A queue unit, and index entries for the id and one key.
 const INDEX_BYTES_PER_MESSAGE: u64 = 3 * store::UNIT_BYTES as u64;
 const REFILL_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// How long an older build counts as short after its request for a deletion, which it repeats every ten seconds.
+/// How long a voter that misses a survey counts as short after its request for a deletion, which it repeats every ten seconds.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(12);
 
 /// Whether a node lacks room for everything that the group retains.
@@ -81,16 +81,13 @@ pub async fn may_drop_alone(node: &Node) -> bool {
 
 /// The voters that report being partial copies.
 pub async fn partial_copies(node: &Node) -> BTreeSet<NodeId> {
-    if !node.group.has_log_start() {
-        return BTreeSet::new();
-    }
     let profiles = profiles::survey(node).await.into_iter();
     profiles.filter(|(_, profile)| is_partial(node, profile)).map(|(id, _)| id).collect()
 }
 
 /// Whether the node with this profile is a partial copy.
 pub fn is_partial(node: &Node, profile: &Profile) -> bool {
-    node.group.has_log_start() && (profile.log_min > node.group.log_start().0 || profile.lacking_bytes > 0)
+    profile.log_min > node.group.log_start().0 || profile.lacking_bytes > 0
 }
 
 /// Says that node `id` is a partial copy.

@@ -60,10 +60,6 @@ fn missing_system_tables(node: &Node) -> (Vec<TopicConfig>, Vec<GroupConfig>) {
         TopicConfig::new(names::HALF_TOPIC, 1, perm::READ_WRITE),
         TopicConfig::new(names::OP_HALF_TOPIC, 1, perm::READ_WRITE),
     ];
-    if node.config.failover.second_name {
-        // Every RocketMQ broker has a topic named after itself.
-        topics.push(TopicConfig::new(names::second_name(node.group.name()), 1, perm::ALL));
-    }
     if messages.auto_create_topic {
         topics.push(TopicConfig::new(
             names::AUTO_CREATE_TOPIC,

@@ -5,14 +5,13 @@ use std::collections::HashSet;
 use protocol::command::lite;
 use protocol::message::properties::{self, INNER_MULTI_DISPATCH, INNER_MULTI_QUEUE_OFFSET};
 use protocol::{ResponseCode as code, names};
-use store::codec::LEVEL_ADVICE;
 use store::light::{NameHash, format_offsets};
 
 use super::assign::OFFSET_MAX;
 use crate::access::authorize::printable;
 use crate::node::Node;
 use crate::request::Rejection;
-use crate::state::light_queues::{LIGHT_QUEUES_SINCE, NAMES_PER_BATCH_MAX, can_be_parent};
+use crate::state::light_queues::{NAMES_PER_BATCH_MAX, can_be_parent};
 
 pub const CURSORS_PER_QUEUE: usize = 2;
 const NAME_BYTES_MAX: usize = 512;
@@ -71,10 +70,6 @@ impl Admission {
         lite_queue: Option<&str>,
     ) -> Result<(), Rejection> {
         let illegal = |remark: String| Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
-        if node.group.views.borrow().group_feature_level < LIGHT_QUEUES_SINCE {
-            let remark = format!("light queues require feature level {LIGHT_QUEUES_SINCE}; {LEVEL_ADVICE}");
-            return Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark));
-        }
         if !can_be_parent(topic) {
             return illegal(format!("the system topic {topic} cannot have light queues"));
         }

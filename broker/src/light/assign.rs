@@ -18,7 +18,7 @@ use store::light::{NameHash, OFFSET_DIGITS, format_offsets};
 use crate::node::Node;
 use crate::node::forks;
 use crate::node::services::light::AssignedOffsets;
-use crate::state::light_queues::{ChangeLightQueues, LIGHT_QUEUES_SINCE, offsets_of, pending_queues_of};
+use crate::state::light_queues::{ChangeLightQueues, offsets_of, pending_queues_of};
 
 /// The highest offset that fits into a placeholder.
 pub const OFFSET_MAX: u64 = 10_u64.pow(OFFSET_DIGITS as u32) - 1;
@@ -30,9 +30,7 @@ pub fn propose(
     mut proposal: Proposal,
 ) -> BoxFuture<'static, Result<Receipt, ProposeError>> {
     let (placeholders, reserved) = queues_in(&proposal.units);
-    if (placeholders.is_empty() && reserved.is_empty())
-        || node.group.views.borrow().group_feature_level < LIGHT_QUEUES_SINCE
-    {
+    if placeholders.is_empty() && reserved.is_empty() {
         return node.group.raft.propose_in_term(term, proposal).boxed();
     }
     let forks = forks::current(node).into_iter().filter(|point| !point.is_founding());

@@ -60,7 +60,7 @@ async fn dead_letter(binding: &Binding, handle: Handle, attempts: i32) -> Result
     };
     let ack = writer.encode(LiteChange::Settle(Settlement::Ack, vec![handle]))?;
     let attempts = Some(attempts).filter(|attempts| *attempts > 0);
-    let (proposal, is_new_topic) = dead_letter_proposal(node, &binding.group, &unit, attempts, ack).await?;
+    let (proposal, is_new_topic) = dead_letter_proposal(node, &binding.group, &unit, attempts, ack)?;
     claim.mark_proposed();
     let outcome = writer.propose(proposal).await;
     if !matches!(outcome, Err(SubmitError::Unknown(_))) {

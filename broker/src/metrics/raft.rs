@@ -53,9 +53,8 @@ pub(super) fn collect(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::
     out.gauge("rocketmq_raft_feature_level", help, u64::from(view.group_feature_level))?;
     let help = "The highest feature level that this node's build supports.";
     out.gauge("rocketmq_raft_supported_feature_level", help, u64::from(view.feature_level))?;
-    let help = "1 if `upgrade hold` or this node's file holds the feature level.";
-    let is_held = view.is_level_held || node.config.quorum.hold_feature_level;
-    out.gauge("rocketmq_raft_feature_level_held", help, flag(is_held))?;
+    let help = "1 if `upgrade hold` holds the feature level.";
+    out.gauge("rocketmq_raft_feature_level_held", help, flag(view.is_level_held))?;
     collect_members(view, out)?;
     let help = "Elections won by this node.";
     out.counter("rocketmq_raft_elections", help, node.stats.elections_won.load(Ordering::Relaxed))?;

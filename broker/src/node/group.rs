@@ -11,7 +11,6 @@ use platform::watch;
 use protocol::route::MessageQueue;
 use raft::{ChangeError, NodeId, PeerHealth, PeerView, View, node_name};
 use store::archive::Archive;
-use store::codec::NUMBERED_SINCE;
 use store::{Backlog, CommitlogOffset, ConsumeQueue, KeyIndex, LogReader, Queues};
 use tracing::info;
 use web::views::ElectionCause;
@@ -23,11 +22,8 @@ use crate::node::offset_buffer::OffsetBuffer;
 use crate::node::reserve::{ReleaseLimits, Reserve};
 use crate::node::submit::{self, SubmitError, Ticket};
 use crate::node::verified_cache::VerifiedCache;
-use crate::state::archive::ARCHIVE_SINCE;
 use crate::state::size_limits::TableBudget;
-use crate::state::{
-    BYTES_MAX, Change, LOG_START_SINCE, OffsetRow, Outcome, Pop, ReportFilter, SetFilters, SetUser, Tables,
-};
+use crate::state::{BYTES_MAX, Change, OffsetRow, Outcome, Pop, ReportFilter, SetFilters, SetUser, Tables};
 
 /// How long to wait for a change to be applied before reporting its outcome as unknown.
 pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -115,11 +111,6 @@ impl Group {
             .collect()
     }
 
-    /// Whether the group's feature level has the archive.
-    pub fn has_archive(&self) -> bool {
-        self.views.borrow().group_feature_level >= ARCHIVE_SINCE
-    }
-
     /// Whether new parts of the archive go to a bucket.
     pub fn has_bucket(&self) -> bool {
         self.tables().archive().bucket().is_some()
@@ -130,11 +121,6 @@ impl Group {
         !self.lacks_retained_messages() && self.archive.is_complete()
     }
 
-    /// Whether the group's feature level has a replicated log start.
-    pub fn has_log_start(&self) -> bool {
-        self.views.borrow().group_feature_level >= LOG_START_SINCE
-    }
-
     /// The commitlog offset below which the group has deleted its messages, as applied here.
     pub fn log_start(&self) -> CommitlogOffset {
         self.tables().log_start()
@@ -143,10 +129,9 @@ impl Group {
     /// Whether this node's log starts above the replicated log start, so that other nodes may have messages
     /// that it lacks. It must not move consumers past them.
     ///
-    /// Retention avoids this state, except in an emergency or when the feature level predates the replicated
-    /// log start.
+    /// Retention avoids this state, except in an emergency, and in a store from before feature level 9.
     pub fn lacks_retained_messages(&self) -> bool {
-        self.has_log_start() && self.log.ends().min > self.log_start()
+        self.log.ends().min > self.log_start()
     }
 
     /// Whether this node is the leader and may serve requests for the group.
@@ -382,11 +367,6 @@ impl Group {
         }
         changes.iter().try_for_each(|change| self.reserve_space(change))?;
         submit::submit_with(&self.raft, ticket, &changes, SUBMIT_TIMEOUT).await.map(drop)
-    }
-
-    /// Whether the group's feature level allows sequence numbers in the log.
-    pub fn supports_sequences(&self) -> bool {
-        self.views.borrow().group_feature_level >= NUMBERED_SINCE
     }
 
     /// Transfers leadership to `target`. Sends that arrive in the meantime wait for the new leader.

@@ -28,12 +28,11 @@ impl<'a> LiteWriter<'a> {
     }
 
     /// # Errors
-    /// If the change is too large, or the feature level too low.
+    /// If the change is too large.
     pub fn encode(&self, change: LiteChange) -> Result<Vec<u8>, SubmitError> {
         let (parent, group) = (self.parent.to_owned(), self.group.to_owned());
         let effect = ChangeLiteTopics { parent, group, now_ms: lease_clock_ms(self.node), change };
-        let level = self.node.group.views.borrow().group_feature_level;
-        codec::encode_at(&effect, level).map_err(|error| SubmitError::Refused(error.to_string()))
+        codec::encode(&effect).map_err(|error| SubmitError::Refused(error.to_string()))
     }
 
     /// # Errors

@@ -1,4 +1,4 @@
-//! The calls between nodes that serve `/members`. The called node's build must support feature level 9.
+//! The calls between nodes that serve `/members`.
 
 use raft::{MemberChange, NodeId};
 use serde::{Deserialize, Serialize};

@@ -23,7 +23,6 @@ pub mod registrar;
 pub mod reserve;
 pub mod routes;
 pub mod rpc;
-pub mod second_name;
 pub mod services;
 pub mod serving_peers;
 pub mod standing;
@@ -240,11 +239,6 @@ impl Node {
     /// nodes.
     pub fn is_behind_group_address(&self) -> bool {
         self.live().network.group_address.is_some() && !self.registrar.is_address_ignored()
-    }
-
-    /// Whether consumers are redirected to followers. That requires routes that list the individual nodes.
-    pub fn pulls_from_followers(&self) -> bool {
-        self.config.failover.pull_from_followers && !self.is_behind_group_address()
     }
 
     /// Waits for a background task's next poll: `period` while it `has_work`, and otherwise until an applied

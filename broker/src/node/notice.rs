@@ -14,8 +14,6 @@ use web::views::{Election, ElectionCause};
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::state::verifications::{ConsumedQueue, Fact, Occurrence};
 
-/// An older build would log each notice as an error.
-pub const NOTICES_SINCE: u16 = 10;
 /// The most that a notice delays a transfer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -53,7 +51,7 @@ pub enum Notice {
 impl Notice {
     /// The feature level of the builds that know it.
     fn since(&self) -> u16 {
-        if matches!(self, Self::FirstUser { .. }) { 11 } else { NOTICES_SINCE }
+        if matches!(self, Self::FirstUser { .. }) { 11 } else { codec::LEVEL_MIN }
     }
 }
 
@@ -69,14 +67,12 @@ pub async fn broadcast(raft: &raft::Node, notice: &Notice) {
     join_all(raft.view().peers.iter().map(|peer| send(raft, peer.id, notice))).await;
 }
 
-/// Sends a notice to the other voters, and returns whether a majority has it. Older builds count, since they never will.
+/// Sends a notice to the other voters, and returns whether a majority has it.
 pub async fn reaches_majority(raft: &raft::Node, notice: &Notice) -> bool {
     let view = raft.view();
     let voters = view.peers.iter().filter(|peer| view.voters.contains(&peer.id));
-    let deliveries = voters.map(|peer| async move {
-        (1..NOTICES_SINCE).contains(&peer.feature_level)
-            || matches!(send(raft, peer.id, notice).await, Some(PeerResponse::Accepted))
-    });
+    let deliveries = voters
+        .map(|peer| async move { matches!(send(raft, peer.id, notice).await, Some(PeerResponse::Accepted)) });
     join_all(deliveries).await.into_iter().filter(|has_it| *has_it).count() >= view.voters.len() / 2
 }
 

@@ -18,7 +18,7 @@ use crate::state::{Change, ChangeId, Outcome};
 /// A call from one node's broker to another's.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum PeerRequest {
-    /// A forwarded client request.
+    /// A client request that the called node serves from its own state.
     Forward {
         /// The client's address as seen by the forwarding node.
         client: SocketAddr,
@@ -29,7 +29,7 @@ pub enum PeerRequest {
     Propose(Change),
     /// Asks the called node to confirm its leadership with a quorum.
     ConfirmLeader,
-    /// Requests a byte range of the log. Only builds from November 2026 send this.
+    /// Retired. Its place keeps the numbers of the later variants.
     LogRange(LogRange),
     /// Requests log entries that are damaged on the calling node.
     Entries {
@@ -55,39 +55,36 @@ pub enum PeerRequest {
         /// The whole request frame.
         frame: Bytes,
     },
-    /// Requests a [`PeerResponse::Status`]. Builds from December 2026 do not support this.
+    /// Requests a [`PeerResponse::Status`].
     Status,
-    /// Leases the group's second name to the called node for a few seconds, to be registered with this
-    /// version.
+    /// Retired, like `LogRange`.
     TakeSecondName { version: i64 },
-    /// Asks the leader to advance the log start. Requires feature level 9.
+    /// Asks the leader to advance the log start.
     DeleteSegments(DeletionRequest),
-    /// Polls for changes to the called node's clients. Requires feature level 9.
+    /// Polls for changes to the called node's clients.
     SyncClients(SyncRequest),
-    /// A request for a client of the called node. Requires feature level 9.
+    /// A request for a client of the called node.
     PushToClient(PushRequest),
-    /// The gRPC addresses that the calling node knows. The called node's build must support feature level 9.
+    /// The gRPC addresses that the calling node knows.
     GrpcAddresses(AddressTable),
-    /// A call that serves `/members`. The called node's build must support feature level 9.
+    /// A call that serves `/members`.
     Members(MemberRequest),
     /// Asks how far the log start may advance towards the commitlog offset `wanted` without disturbing a
-    /// backup. Requires feature level 9.
+    /// backup.
     BackupLimit { wanted: u64 },
-    /// Requests a [`PeerResponse::Profile`]. Builds up to 0.2.0 respond with `Failed`.
+    /// Requests a [`PeerResponse::Profile`].
     Profile,
-    /// Requests the intact pages of a part from the file position `at`. Requires feature level 10.
+    /// Requests the intact pages of a part from the file position `at`.
     ReadPart { id: PartId, at: u64 },
-    /// Asks the called node to copy a new part from the caller. `Accepted` means that it is durable there. Requires
-    /// feature level 10.
+    /// Asks the called node to copy a new part from the caller. `Accepted` means that it is durable there.
     StorePart(PartId),
-    /// A notice about leadership, as JSON. The called node's build must support feature level 10.
+    /// A notice about leadership, as JSON.
     Notice(String),
-    /// Requests the called node's samples after this time or, without one, all that it has of any node. Its build must
-    /// support feature level 10.
+    /// Requests the called node's samples after this time or, without one, all that it has of any node.
     Rates { since_ms: Option<u64> },
-    /// Requests the called node's `/status`. Its build must support feature level 10.
+    /// Requests the called node's `/status`.
     HttpStatus,
-    /// Asks the called node to read the object that a check has written. Requires feature level 10.
+    /// Asks the called node to read the object that a check has written.
     CheckBucket { link: BucketLink, number: u64 },
 }
 
@@ -142,8 +139,7 @@ pub enum PeerResponse {
     Failed(String),
     /// A byte range of the log. No longer sent, but kept so that the later variants keep their numbers.
     LogRange(Vec<u8>),
-    /// The leader rejected the change, and nothing was proposed. Builds that predate this variant treat it as
-    /// an unknown outcome.
+    /// The leader rejected the change, and nothing was proposed.
     Refused(String),
     /// The requested log entries, as far as they are intact.
     Entries(Vec<Bytes>),
@@ -151,7 +147,7 @@ pub enum PeerResponse {
     Status {
         /// The node's uptime by its uncorrected monotonic clock.
         uptime_ms: u64,
-        /// The start of its log. Only builds below feature level 9 read this.
+        /// The start of its log.
         log_min: u64,
     },
     /// The response to [`PeerRequest::DeleteSegments`].

@@ -1,10 +1,9 @@
-//! Tracks which routes clients may still have cached, and picks the node that each consumer pulls from next.
+//! Tracks which routes clients may still have cached, and where to send consumers while this node is behind.
 //!
 //! Clients refresh their routes every 30 s. Until then, broker id 0 still means the old leader to them, even
 //! if it is dead. A follower's broker id is its node id, so a client with the old route finds a newly elected
 //! leader under that id. The new route has no such id, and clients that look for it fall back to any node.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -12,14 +11,8 @@ use raft::{NodeId, PeerHealth, PeerView, View};
 
 /// Every client has refreshed its route within this time.
 pub const ROUTE_REFRESH_TIMEOUT: Duration = Duration::from_secs(35);
-/// The leader stops suggesting a draining node to consumers within this time, because it polls the node's
-/// health.
-pub const DRAIN_NOTICE_TIMEOUT: Duration = Duration::from_secs(12);
 /// Behind a `groupAddress`: time for the load balancer to stop sending new connections to a former leader.
 const BALANCER_DELAY: Duration = Duration::from_secs(2);
-/// How often a follower that is standing in for another sends its consumers back to the leader to be
-/// redistributed.
-const RESPREAD_INTERVAL_S: u64 = 60;
 /// The broker id of the leader in every route.
 const LEADER_BROKER_ID: i64 = 0;
 
@@ -33,7 +26,7 @@ struct State {
     leader: Option<(NodeId, Duration)>,
     /// The voters other than the leader, in ascending order.
     followers: Vec<NodeId>,
-    /// When this node was last the leader or held the group's second name.
+    /// When this node was last the leader.
     last_led_at: Option<Duration>,
     /// When topic routes last showed the nodes rather than a `groupAddress`.
     listed_at: Option<Duration>,
@@ -103,11 +96,6 @@ impl Routes {
         }
     }
 
-    /// Records that clients currently find this node under the group's second name.
-    pub fn record_second_name(&self, now: Duration) {
-        self.lock().last_led_at = Some(now);
-    }
-
     /// Starts or cancels a drain.
     pub fn set_draining(&self, is_draining: bool, now: Duration) {
         let mut state = self.lock();
@@ -125,55 +113,22 @@ impl Routes {
     }
 
     /// How much longer clients may depend on this node, or `None` if it is not draining.
-    pub fn remaining_drain_time(&self, has_readers: bool, now: Duration) -> Option<Duration> {
+    pub fn remaining_drain_time(&self, now: Duration) -> Option<Duration> {
         let state = self.lock();
-        let drain_start = state.draining_since?;
+        state.draining_since?;
         let remaining = |since: Duration, period: Duration| period.saturating_sub(now.saturating_sub(since));
         let by_route = state
             .last_led_at
             .map_or(Duration::ZERO, |last_led_at| remaining(last_led_at, ROUTE_REFRESH_TIMEOUT));
-        let direct =
-            if has_readers { by_route.max(remaining(drain_start, DRAIN_NOTICE_TIMEOUT)) } else { by_route };
         if !state.is_behind_address {
-            return Some(direct);
+            return Some(by_route);
         }
         // Only clients whose route predates the address still connect directly.
         let by_old_route = state.listed_at.map_or(Duration::ZERO, |at| remaining(at, ROUTE_REFRESH_TIMEOUT));
         let by_balancer =
             state.last_led_at.map_or(Duration::ZERO, |last_led_at| remaining(last_led_at, BALANCER_DELAY));
-        Some(direct.min(by_old_route).max(by_balancer))
+        Some(by_route.min(by_old_route).max(by_balancer))
     }
-
-    /// The broker id that a consumer should pull a queue from next. This node must be caught up.
-    pub fn suggest_broker(&self, self_id: NodeId, (group, queue_id): (&str, i32), now: Duration) -> i64 {
-        let state = self.lock();
-        let Some((leader, since)) = state.leader else { return self_id as i64 };
-        let is_route_fresh = now.saturating_sub(since) >= ROUTE_REFRESH_TIMEOUT;
-        let leader_id = if is_route_fresh { LEADER_BROKER_ID } else { leader as i64 };
-        let slot = hash(group).wrapping_add(queue_id as u64);
-        let pick = |nodes: &[NodeId]| nodes.get((slot % nodes.len().max(1) as u64) as usize).copied();
-        if leader == self_id {
-            return pick(&state.available).map_or(leader_id, |reader| reader as i64);
-        }
-        // A long poll at the leader would stall if the leader died, so only send a queue there when
-        // necessary.
-        let is_respread_due = is_route_fresh
-            && pick(&state.followers) != Some(self_id)
-            && now.as_secs().wrapping_add(slot).is_multiple_of(RESPREAD_INTERVAL_S);
-        if state.draining_since.is_some() {
-            // A client with the new route cannot find the leader by its node id, and might fall back to this
-            // node.
-            let other = state.available.iter().find(|id| **id != leader && !is_route_fresh);
-            return other.map_or(leader_id, |id| *id as i64);
-        }
-        if is_respread_due { leader_id } else { self_id as i64 }
-    }
-}
-
-fn hash(text: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    text.hash(&mut hasher);
-    hasher.finish()
 }
 
 #[cfg(test)]
@@ -192,53 +147,19 @@ mod tests {
         view
     }
 
-    fn next(routes: &Routes, self_id: NodeId, now: Duration) -> Vec<i64> {
-        (0..4).map(|queue_id| routes.suggest_broker(self_id, ("G", queue_id), now)).collect()
-    }
-
-    #[test]
-    fn a_leader_spreads_queues_over_caught_up_followers() {
-        let routes = Routes::default();
-        routes.update(1, &view(1, vec![peer(2, true), peer(3, true)]), SECOND);
-        let spread = next(&routes, 1, 99 * SECOND);
-        assert!(spread == [2, 3, 2, 3] || spread == [3, 2, 3, 2], "{spread:?}");
-        routes.update(1, &view(1, vec![peer(2, true), peer(3, false)]), 2 * SECOND);
-        assert_eq!(next(&routes, 1, 99 * SECOND), [2; 4], "the other one lags");
-        let full = Some(PeerHealth { is_caught_up: true, unfit: Some("disk full".into()) });
-        let peers =
-            vec![PeerView { health: full, ..peer(2, true) }, PeerView { health: None, ..peer(3, true) }];
-        routes.update(1, &view(1, peers), 3 * SECOND);
-        assert_eq!(next(&routes, 1, 99 * SECOND), [0; 4], "only the leader is available");
-    }
-
-    /// In the old route, broker id 0 is the dead leader.
-    #[test]
-    fn broker_id_0_is_not_suggested_until_routes_have_refreshed() {
-        let routes = Routes::default();
-        routes.update(1, &view(1, Vec::new()), SECOND);
-        assert_eq!(next(&routes, 1, 30 * SECOND), [1; 4]);
-        assert_eq!(next(&routes, 1, 40 * SECOND), [0; 4]);
-        routes.update(1, &view(3, vec![peer(2, true), peer(3, true)]), 50 * SECOND);
-        assert_eq!(next(&routes, 1, 60 * SECOND), [1; 4], "a caught-up follower keeps its consumers");
-        routes.set_draining(true, 60 * SECOND);
-        assert_eq!(next(&routes, 1, 60 * SECOND), [2; 4], "both routes have that one");
-        assert_eq!(next(&routes, 1, 90 * SECOND), [0; 4]);
-    }
-
     #[test]
     fn a_drain_lasts_until_no_client_depends_on_the_node() {
         let routes = Routes::default();
         routes.update(1, &view(1, Vec::new()), 100 * SECOND);
-        assert_eq!(routes.remaining_drain_time(true, 100 * SECOND), None, "it is not draining");
+        assert_eq!(routes.remaining_drain_time(100 * SECOND), None, "it is not draining");
         routes.set_draining(true, 100 * SECOND);
         routes.update(1, &view(2, Vec::new()), 101 * SECOND);
-        assert_eq!(routes.remaining_drain_time(false, 105 * SECOND), Some(30 * SECOND));
-        assert_eq!(routes.remaining_drain_time(false, 140 * SECOND), Some(Duration::ZERO));
+        assert_eq!(routes.remaining_drain_time(105 * SECOND), Some(30 * SECOND));
+        assert_eq!(routes.remaining_drain_time(140 * SECOND), Some(Duration::ZERO));
         let follower = Routes::default();
         follower.update(1, &view(2, Vec::new()), 100 * SECOND);
         follower.set_draining(true, 100 * SECOND);
-        assert_eq!(follower.remaining_drain_time(false, 100 * SECOND), Some(Duration::ZERO));
-        assert_eq!(follower.remaining_drain_time(true, 102 * SECOND), Some(10 * SECOND));
+        assert_eq!(follower.remaining_drain_time(100 * SECOND), Some(Duration::ZERO));
         follower.set_draining(false, 103 * SECOND);
         assert!(!follower.is_draining());
     }
@@ -253,18 +174,7 @@ mod tests {
             routes.record_address_mode(true, 100 * SECOND);
             routes.update(1, &view(1, Vec::new()), 100 * SECOND);
             routes.set_draining(true, 100 * SECOND);
-            assert_eq!(routes.remaining_drain_time(true, 100 * SECOND), Some(needed_for * SECOND));
-        }
-    }
-
-    #[test]
-    fn a_follower_sends_back_only_queues_that_the_leader_gives_to_another() {
-        let (follower, leader) = (Routes::default(), Routes::default());
-        follower.update(1, &view(2, Vec::new()), SECOND);
-        leader.update(2, &view(2, vec![peer(1, true), peer(3, true)]), SECOND);
-        for (queue, reader) in next(&leader, 2, SECOND).into_iter().enumerate() {
-            let sent_back = (100..160).filter(|at| next(&follower, 1, *at * SECOND)[queue] == 0).count();
-            assert_eq!(sent_back, usize::from(reader != 1));
+            assert_eq!(routes.remaining_drain_time(100 * SECOND), Some(needed_for * SECOND));
         }
     }
 
@@ -277,7 +187,6 @@ mod tests {
         routes.update(1, &view, 10 * SECOND);
         view.leader = None;
         routes.update(1, &view, 11 * SECOND);
-        assert_eq!(next(&routes, 1, 11 * SECOND), [1; 4]);
         view.peers = vec![peer(3, false)];
         routes.update(1, &view, 20 * SECOND);
         assert_eq!(routes.fallback(1, 20 * SECOND), None, "the other follower has no leader either");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::names;
 use raft::{CallError, Priority, Proposal, ProposeError, Receipt};
-use store::codec::{self, CodecError, MESSAGING_SINCE, Record};
+use store::codec::{self, CodecError, Record};
 
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::state::{CancelDelayed, Change, ChangeId, MarkDeletion, NumberedChange, Outcome};
@@ -13,8 +13,7 @@ use crate::state::{CancelDelayed, Change, ChangeId, MarkDeletion, NumberedChange
 /// The reason a change was not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
-    /// Nothing was proposed, because there is no reachable leader. Older nodes match on this message, so
-    /// it must not change.
+    /// Nothing was proposed, because there is no reachable leader. `Reason::from_remark` matches on this message.
     #[error("no leader is available")]
     NoLeader,
     /// Nothing was proposed, for example because the node is overloaded or stopped.
@@ -165,7 +164,7 @@ pub(super) async fn submit_for<O: Record>(
 fn with_change(proposal: Proposal, change: &Change, level: u16) -> Result<Proposal, CodecError> {
     let proposal = proposal.with_effect(codec::encode(change)?);
     match change {
-        Change::DeleteTopic { topic, .. } if level >= MESSAGING_SINCE => {
+        Change::DeleteTopic { topic, .. } => {
             let mut proposal = proposal.with_effect(codec::encode(&CancelDelayed { topic: topic.clone() })?);
             if level >= MarkDeletion::SINCE {
                 proposal = proposal.with_effect(codec::encode(&MarkDeletion { topic: topic.clone() })?);

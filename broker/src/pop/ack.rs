@@ -7,7 +7,6 @@ use protocol::command::pop::AckRequest;
 use protocol::names;
 use protocol::pop::{Handle, Origin};
 use raft::Proposal;
-use store::codec::GIVE_BACK_SINCE;
 
 use crate::node::Node;
 use crate::node::submit::Ticket;
@@ -55,7 +54,7 @@ pub async fn ack(
             Some(states) => results.push(states),
             None => {
                 let ack = Ack { queue, handles: held, now_ms: node.now_ms() as i64 };
-                proposal = proposal.with_effect(propose::encode(node, &ack)?);
+                proposal = proposal.with_effect(store::codec::encode(&ack)?);
                 proposed.push((results.len(), ack.queue));
                 results.push(Vec::new());
             }
@@ -115,8 +114,7 @@ pub async fn change_invisible_time(
         return Ok(Err(states[0]));
     }
     let change = ChangeLease { queue, handle: held, now_ms: node.now_ms() as i64, invisible_ms };
-    let has_level = node.group.views.borrow().group_feature_level >= GIVE_BACK_SINCE;
-    let outcome = if counts_as_attempt || !has_level {
+    let outcome = if counts_as_attempt {
         propose::one(node, ticket, &change).await
     } else {
         propose::one(node, ticket, &GiveBack(change)).await
@@ -142,7 +140,7 @@ pub async fn renew(
     for ((queue, invisible_ms), handles) in leases {
         if final_states(node, &queue, &handles).is_none() {
             let renew = Renew { queue, handles, now_ms: node.now_ms() as i64, invisible_ms };
-            proposal = proposal.with_effect(propose::encode(node, &renew)?);
+            proposal = proposal.with_effect(store::codec::encode(&renew)?);
         }
     }
     if !proposal.effects.is_empty() {

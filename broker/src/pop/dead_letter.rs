@@ -44,8 +44,13 @@ pub async fn dead_letter(
     let mut claim = claim.ok_or(RequestError::NotLeader)?;
     let record = read(node, queue.clone(), held.offset).await?;
     let ack = Ack { queue, handles: vec![held], now_ms: node.now_ms() as i64 };
-    let (proposal, is_new_topic) =
-        dead_letter_proposal(node, &ack.queue.group, &record, attempts, propose::encode(node, &ack)?).await?;
+    let (proposal, is_new_topic) = dead_letter_proposal(
+        node,
+        &ack.queue.group,
+        &record,
+        attempts,
+        store::codec::encode(&ack).map_err(PopError::from)?,
+    )?;
     claim.mark_proposed();
     let outcome = propose::first(node, ticket, proposal).await;
     if !matches!(outcome, Err(PopError::Unknown(_))) {

@@ -53,17 +53,11 @@ pub enum PopError {
     /// The request may have taken effect.
     #[error("{0}")]
     Unknown(String),
-    /// A member of the group cannot decode the log records that pops write.
-    #[error("pop is not available yet: {0}")]
-    FeatureLevel(CodecError),
 }
 
 impl From<CodecError> for PopError {
     fn from(error: CodecError) -> Self {
-        match error {
-            CodecError::Level { .. } => Self::FeatureLevel(error),
-            error => Self::NotProposed(error.to_string()),
-        }
+        Self::NotProposed(error.to_string())
     }
 }
 

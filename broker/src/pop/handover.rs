@@ -174,9 +174,9 @@ async fn move_batch(node: &Arc<Node>, term: u64, queue: &PoppedQueue) -> Result<
         resets_later: true,
     };
     node.group.reserve_space_for_pop(&advance).map_err(PopError::TableFull)?;
-    let effect = propose::encode(node, &advance)?;
+    let effect = store::codec::encode(&advance).map_err(PopError::from)?;
     let proposal = Proposal::units(units, scan.messages.len() as u32).with_effect(effect);
-    let proposal = with_missing_resources(node, proposal, new_topics, Vec::new()).await?;
+    let proposal = with_missing_resources(node, proposal, new_topics, Vec::new())?;
     propose::first(node, Ticket::in_term(term), proposal).await?;
     Ok(node.group.tables().consumer_offset(group, topic, *queue_id) == Some(next))
 }

@@ -16,15 +16,6 @@ pub fn queues_max(node: &Node, params: &PopParams) -> usize {
     Pop::queues_max(&params.group, &params.topic, node.group.raft.entry_bytes_max())
 }
 
-/// Encodes `effect` for the log.
-///
-/// # Errors
-/// Returns [`PopError::FeatureLevel`] if a member of the group could not decode it.
-pub fn encode<R: Record>(node: &Node, effect: &R) -> Result<Vec<u8>, PopError> {
-    let level = node.group.views.borrow().group_feature_level;
-    Ok(codec::encode_at(effect, level)?)
-}
-
 /// Proposes effects immediately under `ticket`. The future resolves to their outcomes once they are committed
 /// and applied on this node.
 ///
@@ -63,7 +54,7 @@ fn leading_outcomes(
 /// # Errors
 /// See [`outcomes`].
 pub async fn one<R: Record>(node: &Node, ticket: Ticket, effect: &R) -> Result<PopOutcome, PopError> {
-    first(node, ticket, Proposal::command(encode(node, effect)?)).await
+    first(node, ticket, Proposal::command(codec::encode(effect)?)).await
 }
 
 /// Proposes `proposal` under `ticket`, and returns the outcome of its first effect.

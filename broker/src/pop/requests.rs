@@ -41,7 +41,7 @@ const BATCH_ACK_MESSAGES_MAX: usize = 65_536;
 const INIT_MODE_MIN: i32 = 0;
 /// The field of a pop that sets [`PopParams::is_fifo_group`]. RocketMQ's clients do not send it.
 pub const FIFO_GROUP_FIELD: &str = "fifoGroup";
-/// The field that replaces a pop's count, and sets [`PopParams::has_distinct_groups`]. Older leaders ignore it.
+/// The field that replaces a pop's count, and sets [`PopParams::has_distinct_groups`].
 pub const DISTINCT_GROUPS_FIELD: &str = "maxMessageGroups";
 /// The field that sets [`PopParams::subscribed_at`]. With it, a notification stores a new group's start offsets too.
 /// RocketMQ's clients do not send it.
@@ -187,9 +187,7 @@ impl From<PopError> for RequestError {
             | PopError::TableFull(_)
             | PopError::NoRoom { .. } => code::POLLING_FULL,
             PopError::TooManyReads => code::SYSTEM_BUSY,
-            PopError::Group(_) | PopError::NotProposed(_) | PopError::FeatureLevel(_) => {
-                code::SERVICE_NOT_AVAILABLE
-            }
+            PopError::Group(_) | PopError::NotProposed(_) => code::SERVICE_NOT_AVAILABLE,
             PopError::Read(_) => code::SYSTEM_ERROR,
         };
         Self::rejected(code, error)

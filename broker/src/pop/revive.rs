@@ -256,8 +256,8 @@ impl Batch {
         }
     }
 
-    fn into_proposal(self, node: &Node) -> Result<Proposal, PopError> {
-        let record = propose::encode(node, &self.revive)?;
+    fn into_proposal(self) -> Result<Proposal, PopError> {
+        let record = store::codec::encode(&self.revive)?;
         Ok(Proposal::units(self.units, self.revive.copied.len() as u32).with_effect(record))
     }
 }
@@ -316,7 +316,7 @@ fn copy_expired(node: &Node, expired: &ExpiringRange, lane: Lane, budget: &mut u
     if !batch.revive.copied.is_empty() || !batch.revive.uncopied.is_empty() {
         batches.push(batch);
     }
-    let proposals = batches.into_iter().map(|batch| batch.into_proposal(node)).collect::<Result<_, _>>();
+    let proposals = batches.into_iter().map(Batch::into_proposal).collect::<Result<_, _>>();
     let proposals = proposals.unwrap_or_else(|error| {
         warn!(%error, "failed to encode the redelivery of popped messages; retrying");
         needs_retry = true;

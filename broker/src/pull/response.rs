@@ -10,7 +10,7 @@ use crate::light::cursor;
 use crate::lookup::store_host;
 use crate::node::Node;
 use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
-use crate::node::services::pull::types::{Filter, HeldPull, PullContext};
+use crate::node::services::pull::types::{HeldPull, PullContext};
 use crate::pull::error::{InvalidPull, PullError};
 use crate::pull::long_topics;
 use crate::request::{RawRequest, error_response, unknown_outcome};
@@ -33,7 +33,7 @@ pub fn send(node: &Node, pull: HeldPull, result: ReadResult, term: Option<u64>) 
         probations.record_response(key, request.origin.client(), header.queue_offset, result.next);
     }
     let mut head = Command::response_to(&request, result.code())
-        .with_header(&response_header(node, &header, &pull.filter, &result))
+        .with_header(&response_header(node, &header, &result))
         .with_remark(result.status.name());
     if let Some(term) = term {
         head = head.with("term", term);
@@ -73,12 +73,12 @@ fn record_stats(node: &Node, header: &PullRequest, batch: &MessageBatch) {
     }
 }
 
-fn response_header(node: &Node, header: &PullRequest, filter: &Filter, result: &ReadResult) -> PullResponse {
+fn response_header(node: &Node, header: &PullRequest, result: &ReadResult) -> PullResponse {
     let tables = node.group.tables();
     let (group, topic) = (tables.group(&header.consumer_group), tables.topic(&header.topic));
     let configured_id = group.map_or(0, |group| group.broker_id);
     PullResponse {
-        suggest_which_broker_id: suggested_broker_id(node, header, filter, configured_id),
+        suggest_which_broker_id: suggested_broker_id(node, configured_id),
         next_begin_offset: result.next,
         min_offset: result.min,
         max_offset: result.max,
@@ -90,10 +90,7 @@ fn response_header(node: &Node, header: &PullRequest, filter: &Filter, result: &
 
 /// Returns the broker id that the consumer should pull from next. An id that an operator has configured for
 /// the group takes precedence.
-///
-/// SQL92 consumers stay with the leader, because a Java client sends its expression to another node only with
-/// its next heartbeat, up to 30 s later.
-fn suggested_broker_id(node: &Node, header: &PullRequest, filter: &Filter, configured_id: i64) -> i64 {
+fn suggested_broker_id(node: &Node, configured_id: i64) -> i64 {
     let (routes, node_id) = (&node.services.routes, node.group.node_id());
     if !node.group.is_caught_up() {
         return routes.fallback(node_id, node.monotonic()).unwrap_or(node_id as i64);
@@ -104,10 +101,7 @@ fn suggested_broker_id(node: &Node, header: &PullRequest, filter: &Filter, confi
     {
         return 0;
     }
-    if configured_id != 0 || !node.pulls_from_followers() || matches!(filter, Filter::Sql(_)) {
-        return configured_id;
-    }
-    routes.suggest_broker(node_id, (header.consumer_group.as_str(), header.queue_id), node.monotonic())
+    configured_id
 }
 
 /// Returns how long to delay a cold response in favor of sends, if at all.

@@ -12,7 +12,7 @@ use protocol::command::pull::{PullRequest, sys_flag};
 use protocol::{Language, ResponseCode as code};
 use tracing::warn;
 
-use crate::clients::{sync, view};
+use crate::clients::view;
 use crate::consumer::takeover::{self, Claim, Doubt};
 use crate::light::cursor;
 use crate::node::Node;
@@ -276,11 +276,7 @@ fn decide(
     }
     let header = &pull.context.header;
     let may_hold = match attempt {
-        Attempt::First => {
-            result.code() == code::PULL_NOT_FOUND
-                && header.sys_flag & sys_flag::SUSPEND != 0
-                && !is_redirecting(node)
-        }
+        Attempt::First => result.code() == code::PULL_NOT_FOUND && header.sys_flag & sys_flag::SUSPEND != 0,
         // The new messages did not match. `pull.next` moves past them, so they are not scanned again.
         Attempt::Woken => {
             [code::PULL_NOT_FOUND, code::PULL_RETRY_IMMEDIATELY].contains(&result.code())
@@ -307,11 +303,6 @@ async fn catch_up(node: Arc<Node>, pull: HeldPull, attempt: Attempt) -> Step {
     }
 }
 
-/// Whether this node is draining and sends its consumers to other nodes.
-fn is_redirecting(node: &Node) -> bool {
-    node.pulls_from_followers() && node.services.routes.is_draining()
-}
-
 /// Falls back on the leader or the client if either can resolve `error`, and fails the pull otherwise.
 fn fail(node: &Node, context: Box<PullContext>, error: PullError) -> Step {
     let PullContext { request, fallbacks, .. } = &*context;
@@ -324,21 +315,12 @@ fn fail(node: &Node, context: Box<PullContext>, error: PullError) -> Step {
     }
 }
 
-/// Whether to forward the pull to the leader, which may know a subscription that this node does not. With a
-/// shared client registry, that happens only while this node's copy is incomplete. Without one, the leader
-/// may redirect a consumer to a follower that has not yet received its heartbeat.
+/// Whether to forward the pull to the leader, which may know a subscription that this node's registry still lacks.
 fn needs_leader(node: &Node, request: &RawRequest, error: &PullError) -> bool {
     match error {
         PullError::Invalid(InvalidPull::Rejected(rejection)) => {
-            let may_lack_clients = || {
-                if sync::is_shared(node) {
-                    !view::is_complete(node)
-                } else {
-                    node.config.failover.pull_from_followers
-                }
-            };
             rejection.code == code::SUBSCRIPTION_NOT_EXIST
-                && may_lack_clients()
+                && !view::is_complete(node)
                 && request.origin.connection().is_some()
                 && !node.group.views.borrow().is_leader()
         }

@@ -11,9 +11,9 @@ use tokio::sync::oneshot;
 use crate::node::Node;
 use crate::reply::{self, ReplyError};
 use crate::request::{HandlerResult, Origin, Request, RequestError, ResponseSink, success};
+use crate::send;
 use crate::send::leader::check;
 use crate::send::response;
-use crate::{compat, send};
 
 /// Handles `SEND_REPLY_MESSAGE` (324 and 325). Delivers the reply to its requester and stores it
 /// concurrently. The response reports only whether it was delivered.
@@ -74,11 +74,7 @@ async fn store(node: &Arc<Node>, request: &Request) -> Option<Command> {
     let (sender, stored) = oneshot::channel();
     let (request, sink) =
         (request.clone().amend(|request| request.command.code = code), ResponseSink::to_task(sender));
-    if node.group.supports_sequences() {
-        send::requests::send(node, &mut std::iter::once((request, sink)));
-    } else {
-        compat::send::accept(node, request, sink);
-    }
+    send::requests::send(node, &mut std::iter::once((request, sink)));
     let response = stored.await.ok()?.head;
     (response.code == protocol::ResponseCode::SUCCESS).then_some(response)
 }

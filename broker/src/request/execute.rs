@@ -63,8 +63,13 @@ pub fn spawn(node: &Arc<Node>, waiting: Option<Waiting>) {
 }
 
 /// Like [`execute`], but if the handler has to wait, the caller must finish it.
-pub fn start(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) -> Option<Waiting> {
-    let (mut spec, request) = assign_sequence(node, spec, request);
+pub fn start(
+    node: &Arc<Node>,
+    mut spec: HandlerSpec,
+    request: Request,
+    sink: ResponseSink,
+) -> Option<Waiting> {
+    let request = assign_sequence(node, spec, request);
     let sink = register_decision(node, &request, sink);
     if spec.needs_whole_log && !node.group.is_full_copy() {
         // A leader that only lacks parts knows which, and fails just the reads that need them.
@@ -106,20 +111,13 @@ fn register_decision(node: &Node, request: &Request, sink: ResponseSink) -> Resp
     sink.with_token(node.services.decisions.begin(ids.find(|id| !id.is_empty()).unwrap_or_default()))
 }
 
-/// Assigns a sequence number to a change requested by a local client, or selects the fallback policy if it
-/// cannot have one.
-fn assign_sequence(node: &Node, mut spec: HandlerSpec, mut request: Request) -> (HandlerSpec, Request) {
-    if let RetryPolicy::BySequence(_, fallback) = spec.retry
-        && request.change.is_none()
-    {
-        if node.group.supports_sequences() && matches!(request.origin, Origin::Client(_)) {
-            request = request
-                .amend(|request| request.change = Some(Arc::new(node.services.applied_changes.register())));
-        } else {
-            spec.retry = *fallback;
-        }
+/// Assigns a sequence number to a change requested by a local client.
+fn assign_sequence(node: &Node, spec: HandlerSpec, request: Request) -> Request {
+    let is_new = request.change.is_none() && matches!(request.origin, Origin::Client(_));
+    if !(is_new && matches!(spec.retry, RetryPolicy::BySequence(_))) {
+        return request;
     }
-    (spec, request)
+    request.amend(|request| request.change = Some(Arc::new(node.services.applied_changes.register())))
 }
 
 /// Runs the handler. An `async` handler is polled once inline, and returned only if it has to wait.
@@ -127,8 +125,8 @@ fn run_handler(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: Resp
     let (request, attempt) = bind_to_term(node, spec, request);
     match spec.handler {
         HandlerFn::Deferred(handler) => handler(node, request, sink),
-        // A peer only forwards these individually if it has no sequence numbers for them.
-        HandlerFn::Batch(handler) => (handler.fallback)(node, request, sink),
+        // Peers forward sends on a connection of their own, and never as requests.
+        HandlerFn::Batch(_) => respond_with_error(spec, &request, RequestError::NotLeader, sink),
         HandlerFn::Sync(handler) => {
             let result = handler(node, &request);
             finish(node, spec, &Arc::new(request), attempt, result, sink);
@@ -151,13 +149,10 @@ fn bind_to_term(node: &Node, spec: HandlerSpec, mut request: Request) -> (Reques
     if spec.served_by == ServedBy::AnyNode {
         return (request, None);
     }
-    let (applied_index, serving_term) = {
-        let view = node.group.views.borrow();
-        (view.applied_index, view.serving_term())
-    };
+    let serving_term = node.group.serving_term();
     request = request.amend(|request| request.term = request.term.or(serving_term));
     let deadline = node.monotonic() + FORWARD_TIMEOUT;
-    let attempt = request.term.map(|term| Attempt { term, applied_index, deadline });
+    let attempt = request.term.map(|term| Attempt { term, deadline });
     (request, attempt)
 }
 
@@ -188,9 +183,7 @@ fn finish(
             });
             return;
         }
-        Err(RequestError::Unknown(reason))
-            if !matches!(spec.retry, RetryPolicy::Never | RetryPolicy::IfNotApplied) =>
-        {
+        Err(RequestError::Unknown(reason)) if !matches!(spec.retry, RetryPolicy::Never) => {
             let (node, request) = (Arc::clone(node), Arc::clone(request));
             platform::spawn(async move {
                 match resolve(&node, &request, spec.retry, attempt).await {
@@ -253,14 +246,9 @@ async fn resolve(
 ) -> Resolution {
     match (policy, attempt) {
         (RetryPolicy::Idempotent, _) => Resolution::NotApplied,
-        (RetryPolicy::SearchLog(_) | RetryPolicy::BySequence(..), _) if is_active("sent-again-unasked") => {
-            Resolution::NotApplied
-        }
-        (RetryPolicy::BySequence(rebuild_response, _), Some(attempt)) => {
+        (RetryPolicy::BySequence(_), _) if is_active("sent-again-unasked") => Resolution::NotApplied,
+        (RetryPolicy::BySequence(rebuild_response), Some(attempt)) => {
             resolve_by_sequence(node, request, rebuild_response, attempt).await
-        }
-        (RetryPolicy::SearchLog(search), Some(attempt)) => {
-            search(Arc::clone(node), Arc::clone(request), attempt).await
         }
         _ => Resolution::Unknown(String::new()),
     }
@@ -323,7 +311,6 @@ async fn forward_until_resolved(
     let mut deadline = request.received_at + leader_timeout(request);
     loop {
         let remaining = deadline.saturating_sub(node.monotonic());
-        let applied_index = node.group.views.borrow().applied_index;
         match locate_leader(&node.group, remaining).await {
             LeaderLocation::Local { .. } => return Ok(None),
             LeaderLocation::Remote(_) if request.is_pinned || matches!(request.origin, Origin::Peer(_)) => {
@@ -350,11 +337,10 @@ async fn forward_until_resolved(
                             "failed to forward request"
                         );
                     }
-                    ForwardOutcome::Unknown { reason, is_term_bound } => {
+                    ForwardOutcome::Unknown(reason) => {
                         // The client is still waiting, so use the full timeout to resolve the request.
                         deadline = request.received_at + FORWARD_TIMEOUT;
-                        let attempt =
-                            is_term_bound.then_some(Attempt { term: leader.term, applied_index, deadline });
+                        let attempt = Some(Attempt { term: leader.term, deadline });
                         match resolve(node, request, spec.retry, attempt).await {
                             Resolution::Applied(reply) => return Ok(Some(reply.into())),
                             Resolution::NotApplied

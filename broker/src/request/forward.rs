@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use protocol::reason::Reason;
 use protocol::{Command, FrameError, ResponseCode};
 use raft::{CallError, NodeId, node_name};
-use store::codec::{self, TERM_OF_FORWARD_SINCE};
+use store::codec;
 use tracing::debug;
 
 use crate::node::group::Group;
@@ -21,7 +21,7 @@ pub const FORWARD_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// How long to keep waiting for a node after it has lost leadership. A transfer takes only a few
 /// milliseconds.
 const DEPOSED_LEADER_TIMEOUT: Duration = Duration::from_millis(200);
-/// The remark sent when there is no leader. Older nodes match on this text, so it must not change.
+/// The remark sent when there is no leader.
 const NO_LEADER_REMARK: &str = "no leader serves this broker group now";
 
 /// The outcome of forwarding a request.
@@ -32,17 +32,8 @@ pub enum ForwardOutcome {
     Accepted,
     /// The request definitely had no effect, for the given reason.
     NotApplied(String),
-    /// The request may or may not have taken effect.
-    Unknown {
-        reason: String,
-        /// Whether the request could only take effect in the term it was forwarded for.
-        is_term_bound: bool,
-    },
-}
-
-/// Whether all members support binding a forwarded request to one term.
-fn supports_term_binding(group: &Group) -> bool {
-    group.views.borrow().group_feature_level >= TERM_OF_FORWARD_SINCE
+    /// The request may or may not have taken effect, but only in the term that it was forwarded for.
+    Unknown(String),
 }
 
 /// Forwards a request to `leader`. `sequence` identifies the request in the log if it is a sequenced change.
@@ -58,17 +49,15 @@ pub async fn forward(
         Err(error) => return ForwardOutcome::NotApplied(error.to_string()),
     };
     let Leader { node: leader, term } = leader;
-    let is_term_bound = supports_term_binding(group);
     let call = match sequence {
         Some(sequence) => PeerRequest::ForwardSequenced { term, sequence, client, frame },
-        None if is_term_bound => PeerRequest::ForwardInTerm { term, client, frame },
-        None => PeerRequest::Forward { client, frame },
+        None => PeerRequest::ForwardInTerm { term, client, frame },
     };
     let call = match codec::encode(&call) {
         Ok(call) => Bytes::from(call),
         Err(error) => return ForwardOutcome::NotApplied(error.to_string()),
     };
-    let unknown = |reason| ForwardOutcome::Unknown { reason, is_term_bound };
+    let unknown = ForwardOutcome::Unknown;
     let result = tokio::select! {
         biased;
         result = group.raft.call_peer(leader, call, FORWARD_TIMEOUT) => result,

@@ -25,16 +25,11 @@ pub enum ServedBy {
     Leader,
 }
 
-/// Searches the log for the effect of a request, once the attempt's term has ended.
-pub type SearchFn = fn(Arc<Node>, Arc<Request>, Attempt) -> BoxFuture<'static, Resolution>;
-
 /// One attempt to have a leader execute a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Attempt {
     /// The leader's term. The attempt cannot take effect in any other.
     pub term: u64,
-    /// This node's applied index when the attempt started.
-    pub applied_index: u64,
     /// Monotonic time by which the client gets a response, even if the outcome is still unknown.
     pub deadline: Duration,
 }
@@ -58,17 +53,11 @@ pub type RebuildResponse = fn(&Command, &[Bytes]) -> Option<Command>;
 pub enum RetryPolicy {
     /// Never retry, because a delayed retry could undo a newer change.
     Never,
-    /// Retry only if the previous leader reported that the request had no effect.
-    IfNotApplied,
     /// Always retry. The request is read-only, or executing it twice has the same effect as once.
     Idempotent,
     /// The request is a single change that is logged with a sequence number. Look that number up in the local
     /// log, and retry if it is absent.
-    ///
-    /// The second field is the policy to use while the group's feature level predates sequence numbers.
-    BySequence(RebuildResponse, &'static RetryPolicy),
-    /// Search the log for the request's effect, and retry if it is absent.
-    SearchLog(SearchFn),
+    BySequence(RebuildResponse),
 }
 
 /// A request handler.
@@ -90,14 +79,8 @@ pub enum HandlerFn {
 /// Consecutive, authorized requests from one socket read, each with the sink for its response.
 pub type Batch<'a> = &'a mut dyn Iterator<Item = (Request, ResponseSink)>;
 
-/// The functions behind a [`HandlerFn::Batch`] row.
-#[derive(Clone, Copy)]
-pub struct BatchHandler {
-    /// Handles a batch. It must consume every request.
-    pub run: fn(&Arc<Node>, Batch<'_>),
-    /// Handles requests one at a time while the group's feature level predates sequence numbers.
-    pub fallback: fn(&Arc<Node>, Request, ResponseSink),
-}
+/// The function behind a [`HandlerFn::Batch`] row. It must consume every request.
+pub type BatchHandler = fn(&Arc<Node>, Batch<'_>);
 
 /// One row of the handler table.
 #[derive(Clone, Copy)]

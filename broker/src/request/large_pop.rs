@@ -15,7 +15,7 @@ use crate::node::services::LARGE_POP_BYTES_MAX;
 use crate::request::long_poll::POLL_TIME_FIELD;
 use crate::request::{Request, RequestError, Response};
 
-/// The field of a pop that limits the size of its messages. Older leaders ignore it.
+/// The field of a pop that limits the size of its messages.
 pub const BYTES_MAX_FIELD: &str = "maxResponseBytes";
 /// The field of the refusal that has their size.
 pub const BYTES_NEEDED_FIELD: &str = "neededBytes";

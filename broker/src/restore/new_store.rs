@@ -90,7 +90,7 @@ impl<'a, S> NewStore<'a, S> {
     /// Appends and applies an effect that the backup does not have in this form.
     pub(super) fn append_effect(&mut self, effect: &impl Record) -> Result<(), RestoreError> {
         let dir = &self.config.storage.commitlog;
-        self.log.append_command(codec::encode(effect).map_err(io_at(dir))?).map_err(io_at(dir))
+        self.log.append_command(&codec::encode(effect).map_err(io_at(dir))?).map_err(io_at(dir))
     }
 
     /// Makes everything durable.

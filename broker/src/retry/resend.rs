@@ -121,7 +121,7 @@ pub async fn store(node: &Node, request: &Request, batch: Batch) -> Result<Vec<L
         proposal = proposal
             .with_effect(effect.map_err(|error| Rejection::new(code::SYSTEM_ERROR, error.to_string()))?);
     }
-    let proposal = with_missing_resources(node, proposal, batch.new_topics, Vec::new()).await;
+    let proposal = with_missing_resources(node, proposal, batch.new_topics, Vec::new());
     let proposal = proposal.map_err(SendError::NotCreated)?;
     let ticket = request.ticket();
     let term = ticket.term.unwrap_or_else(|| node.group.views.borrow().term);

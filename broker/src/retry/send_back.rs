@@ -10,7 +10,7 @@ use protocol::message::{self, MessageView, UnitFields, id, properties};
 use protocol::{ResponseCode as code, names, perm};
 use raft::Proposal;
 use rand::Rng;
-use store::codec::{self, EFFECTS_SINCE};
+use store::codec;
 
 use crate::access;
 use crate::delay;
@@ -80,7 +80,7 @@ pub async fn store_retry(
     let topics = Vec::from_iter(check_target(node, topic)?);
     let is_new = !topics.is_empty();
     let proposal = Proposal::units(retry.unit, 1);
-    let proposal = with_missing_resources(node, proposal, topics, new_groups).await;
+    let proposal = with_missing_resources(node, proposal, topics, new_groups);
     let proposal = proposal.map_err(SendError::NotCreated)?;
     if !is_active("given-back-lost") {
         let ticket = request.ticket();
@@ -101,7 +101,7 @@ pub async fn store_retry(
 ///
 /// # Errors
 /// Fails if the letter may not be stored.
-pub async fn dead_letter_proposal(
+pub fn dead_letter_proposal(
     node: &Node,
     group: &str,
     record: &Bytes,
@@ -117,7 +117,7 @@ pub async fn dead_letter_proposal(
     let topics = Vec::from_iter(check_target(node, defaults::dead_letter_topic(group))?);
     let is_new = !topics.is_empty();
     let proposal = Proposal::units(letter.unit, 1).with_effect(effect);
-    let proposal = with_missing_resources(node, proposal, topics, Vec::new()).await;
+    let proposal = with_missing_resources(node, proposal, topics, Vec::new());
     Ok((proposal.map_err(SendError::NotCreated)?, is_new))
 }
 
@@ -142,20 +142,16 @@ fn check_target(node: &Node, topic: TopicConfig) -> Result<Option<TopicConfig>, 
 }
 
 /// Adds the creation of `topics` and `groups` to the proposal, so that a crash cannot separate them from the
-/// message. If the group's feature level predates effects, creates them beforehand instead.
+/// message.
 ///
 /// # Errors
-/// Fails if the tables have no room for them, or if creating them beforehand fails.
-pub async fn with_missing_resources(
+/// Fails if the tables have no room for them.
+pub fn with_missing_resources(
     node: &Node,
     mut proposal: Proposal,
     topics: Vec<TopicConfig>,
     groups: Vec<GroupConfig>,
 ) -> Result<Proposal, SubmitError> {
-    if node.group.views.borrow().group_feature_level < EFFECTS_SINCE {
-        create::create(node, topics, groups).await?;
-        return Ok(proposal);
-    }
     for change in create::changes(node.now_ms(), topics, groups) {
         node.group.reserve_space(&change)?;
         let record = codec::encode(&change).map_err(|error| SubmitError::Refused(error.to_string()))?;

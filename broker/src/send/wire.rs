@@ -78,17 +78,14 @@ impl Record for BundleUsers<'_> {
     const BYTES_MAX: usize = BYTES_MAX;
 }
 
-/// Encodes a bundle for inclusion in a frame, at the group's feature `level`.
+/// Encodes a bundle for inclusion in a frame.
 ///
 /// # Errors
 /// Returns an error if the bundle exceeds the record size limit.
-pub fn encode_bundle<'a>(
-    sends: impl Iterator<Item = &'a SendPayload>,
-    level: u16,
-) -> Result<Bytes, CodecError> {
+pub fn encode_bundle<'a>(sends: impl Iterator<Item = &'a SendPayload>) -> Result<Bytes, CodecError> {
     let bundle = WireBundle(sends.map(Cow::Borrowed).collect());
     let mut bytes = codec::encode(&bundle)?;
-    if level >= QUOTAS_SINCE && bundle.0.iter().any(|send| send.user.is_some()) {
+    if bundle.0.iter().any(|send| send.user.is_some()) {
         let users = bundle.0.iter().map(|send| send.user.as_deref().map(Cow::Borrowed));
         codec::encode_into(&BundleUsers(users.collect()), &mut bytes)?;
     }
@@ -276,12 +273,12 @@ mod tests {
         let sends = [send(), SendPayload { user: Some("app".into()), ..send() }];
         let mut frame = codec::encode(&head()).unwrap();
         for send in &sends {
-            frame.extend(encode_bundle([send].into_iter(), QUOTAS_SINCE).unwrap());
+            frame.extend(encode_bundle([send].into_iter()).unwrap());
         }
         let (read_head, read_sends) = decode_frame(&frame).unwrap();
         assert_eq!((read_head, read_sends.len()), (head(), 2));
         assert_eq!(read_sends[1], sends[1]);
-        frame.extend(encode_bundle([&sends[0]].into_iter(), QUOTAS_SINCE).unwrap());
+        frame.extend(encode_bundle([&sends[0]].into_iter()).unwrap());
         assert!(
             decode_frame(&frame)
                 .unwrap_err()

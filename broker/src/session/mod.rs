@@ -21,7 +21,6 @@ use protocol::command::session::{
 use rand::Rng;
 use remoting::Connection;
 use settings::{Endpoint, Standing};
-use store::codec::{LEVEL_ADVICE, NUMBERED_SINCE};
 use tokio::time::{sleep, timeout};
 
 use crate::access::networks;
@@ -35,8 +34,6 @@ use crate::state::SESSION_BIT;
 const FENCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Under load, a leader's lease can lapse briefly. Sessions survive a lapse of up to this length.
 const LEASE_LAPSE_MAX: Duration = Duration::from_millis(1_500);
-/// How long a watch waits for the feature level to rise before reporting that sessions are unsupported.
-const LEVEL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// This node's sessions. Each is kept until it is closed and can no longer propose anything.
@@ -146,12 +143,6 @@ pub async fn watch(
     };
     let is_announced = known_term == Some(term) || node.group.serving_term() == Some(term);
     let serving_term = if is_announced && sessions.is_current(node, term) { term as i64 } else { 0 };
-    // Only a leader is sure to know the feature level, and a new group's first leader is about to raise it.
-    if serving_term != 0 && !node.group.supports_sequences() {
-        let has_risen = |view: &raft::View| view.group_feature_level >= NUMBERED_SINCE;
-        let _ = timeout(LEVEL_TIMEOUT, views.wait_for(has_risen)).await; // checked next
-        check_level(node)?;
-    }
     let grpc_addr = node.services.grpc_addresses.of(node.group.node_id());
     let enforces_access = node.live().access.mode == AccessMode::Enforce;
     let mut response = success(request)
@@ -197,7 +188,6 @@ pub async fn open(
     connection: &Arc<Connection>,
     request: &Command,
 ) -> Result<Command, Rejection> {
-    check_level(node)?;
     let previous = OpenRequest::read(request).map_err(invalid_request)?.previous;
     let previous = previous.and_then(|id| sessions.lock().get(&(id as u64)).cloned());
     if let Some(previous) = previous {
@@ -229,14 +219,6 @@ pub async fn open(
         platform::spawn(session.retire(Arc::clone(sessions)));
     }
     Ok(success(request).with_header(&OpenResponse { session: id as i64, term: term as i64 }))
-}
-
-fn check_level(node: &Node) -> Result<(), Rejection> {
-    if node.group.supports_sequences() {
-        return Ok(());
-    }
-    let remark = format!("the group's feature level is too low for proxy sessions; {LEVEL_ADVICE}");
-    Err(Rejection::new(code::REQUEST_CODE_NOT_SUPPORTED, remark))
 }
 
 fn not_leader() -> Rejection {

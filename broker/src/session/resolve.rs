@@ -120,7 +120,7 @@ fn response_to(
         return response_to_send(node, writes, sends, origin, command);
     }
     let spec = table(command.code)?;
-    let RetryPolicy::BySequence(rebuild_response, _) = spec.retry else {
+    let RetryPolicy::BySequence(rebuild_response) = spec.retry else {
         let may_repeat = spec.is_replayable || matches!(spec.retry, RetryPolicy::Idempotent);
         return (!may_repeat).then(|| unknown_outcome(command, "the leader changed before it responded"));
     };

@@ -202,7 +202,7 @@ pub enum Outcome {
     },
     /// The requested queues that the client now holds.
     Locked(Vec<LockedQueue>),
-    /// Returned by builds before November 2026 for an unknown command.
+    /// Retired. Its place keeps the numbers of the later variants.
     Unknown,
 }
 

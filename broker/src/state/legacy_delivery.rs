@@ -1,8 +1,7 @@
 //! The encoding of delayed deliveries below feature level 3, where entries have no effects.
 //!
 //! Each delivered unit identifies its schedule record in its prepared-transaction offset, a field that
-//! delayed messages do not otherwise use. This form is read for as long as a log may contain it, and written
-//! only while some member supports nothing newer.
+//! delayed messages do not otherwise use. Old stores and backups contain this form.
 
 use protocol::message::{self, UnitError};
 
@@ -12,9 +11,10 @@ use crate::state::LevelDelivered;
 const DELIVERY_FLAG: i64 = 1 << 62;
 const LEVEL_SHIFT: u32 = 48;
 /// The largest queue offset that a mark can hold.
-pub const OFFSET_MAX: i64 = (1 << LEVEL_SHIFT) - 1;
+const OFFSET_MAX: i64 = (1 << LEVEL_SHIFT) - 1;
 
 /// Returns the prepared-transaction offset that marks the delivery of a schedule record.
+#[cfg(test)]
 pub fn mark(level: i32, offset: i64) -> i64 {
     DELIVERY_FLAG | i64::from(level) << LEVEL_SHIFT | offset
 }

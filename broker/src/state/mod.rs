@@ -80,12 +80,12 @@ pub use log_start::{AdvanceLogStart, LOG_START_SINCE};
 pub use open_halves::OpenHalves;
 pub use pop_apply::{retry_topic_of, started_leases};
 pub use pop_effect::{
-    Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, Pop, PopOutcome, PoppedQueue, QueuePop,
-    RENEWAL_SINCE, Renew, Revive, SetPopMode,
+    Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, Pop, PopOutcome, PoppedQueue, QueuePop, Renew,
+    Revive, SetPopMode,
 };
 pub use pops::{LeaseRange, PopQueueState};
 pub use recent_resets::RecentResets;
-pub use relocations::{COPY_QUEUE, RELOCATION_SINCE, Relocate};
+pub use relocations::{COPY_QUEUE, Relocate};
 pub use reported_filters::{ReportFilter, ReportedFilter};
 pub use resent_letters::{LettersResent, RESENT_LETTERS_SINCE, ResendTarget, ResentLetter};
 pub use section::SectionSink;

@@ -62,7 +62,7 @@ impl Pop {
 }
 
 /// The encoding of [`Pop`] below feature level [`NUMBERED_SINCE`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 struct PopV1 {
     now_ms: i64,
     invisible_ms: i64,
@@ -203,15 +203,6 @@ impl Record for Pop {
     const OLDEST: u16 = 1;
     const SINCE: u16 = NUMBERED_SINCE;
     const BYTES_MAX: usize = 1 << 20;
-
-    fn encode_old(&self, level: u16) -> Result<(u16, Vec<u8>), CodecError> {
-        if level < MESSAGING_SINCE {
-            return Err(CodecError::Level { name: Self::NAME, version: 1, since: MESSAGING_SINCE, level });
-        }
-        let Self { now_ms, invisible_ms, is_order, attempt, queues, resets_later: _ } = self.clone();
-        let old = PopV1 { now_ms, invisible_ms, is_order, attempt, queues };
-        Ok((1, codec::encode_body(Self::NAME, &old, Self::BYTES_MAX)?))
-    }
 
     fn decode_old(_version: u16, body: &[u8]) -> Result<Self, CodecError> {
         let old: PopV1 = codec::decode_body(Self::NAME, body, Self::BYTES_MAX)?;

@@ -6,7 +6,7 @@ use crate::config::units::parse_count;
 
 pub const MESSAGES_ATTRIBUTE: &str = "quota.send.messages";
 pub const BYTES_ATTRIBUTE: &str = "quota.send.bytes";
-/// The first feature level with quotas. An older leader would keep them, but not apply them.
+/// The first feature level with quotas.
 pub const QUOTAS_SINCE: u16 = 10;
 
 /// Limits per second. At least one is set.

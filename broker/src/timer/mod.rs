@@ -35,7 +35,6 @@ use protocol::ResponseCode as code;
 use protocol::command::recall::RecallHandle;
 use protocol::message::{MessageView, properties};
 use protocol::names;
-use store::codec::{LEVEL_ADVICE, MESSAGING_SINCE};
 
 use crate::delay;
 use crate::node::Node;
@@ -114,14 +113,6 @@ fn limits(node: &Node) -> TimerLimits {
 }
 
 fn check_capacity(node: &Node) -> Result<(), Rejection> {
-    let level = node.group.views.borrow().group_feature_level;
-    if level < MESSAGING_SINCE {
-        let remark = format!(
-            "accurate timer message is not enabled: it requires feature level {MESSAGING_SINCE}, but the \
-             group is at {level}; {LEVEL_ADVICE}"
-        );
-        return Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark));
-    }
     let bytes = node.group.tables().timers().table_bytes();
     if bytes > TABLE_BYTES_MAX {
         let remark = format!(

@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use store::codec::MESSAGING_SINCE;
-
 use crate::node::Node;
 use crate::node::submit::SubmitError;
 use crate::state::{Change, GroupConfig, TopicConfig, WINDOW_ATTRIBUTE, may_have_window};
@@ -37,15 +35,10 @@ pub async fn create(
 /// Gives a new topic the default deduplication window (`idempotentWindowSeconds`) unless it sets its own.
 pub fn with_default_window(node: &Node, mut topic: TopicConfig) -> TopicConfig {
     let seconds = node.config.messages.idempotent_window_s;
-    if seconds > 0 && may_have_window(&topic.name) && supports_dedup(node) {
+    if seconds > 0 && may_have_window(&topic.name) {
         topic.attributes.entry(WINDOW_ATTRIBUTE.to_owned()).or_insert_with(|| seconds.to_string());
     }
     topic
-}
-
-/// Whether every member of the group supports deduplication windows.
-pub fn supports_dedup(node: &Node) -> bool {
-    node.group.views.borrow().group_feature_level >= MESSAGING_SINCE
 }
 
 /// Returns the changes that create any missing `groups`, then any missing `topics`.

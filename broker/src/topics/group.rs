@@ -5,13 +5,11 @@ use protocol::RequestCode;
 use protocol::command::admin::{SubscriptionGroupConfig, UpdateGroupForbidden};
 use protocol::names::{self, NameError};
 use serde_json::json;
-use store::codec::LEVEL_ADVICE;
 
 use crate::light;
 use crate::node::Node;
 use crate::node::submit::{SubmitError, Ticket};
 use crate::request::{Rejection, Request};
-use crate::state::light_queues::LIGHT_QUEUES_SINCE;
 use crate::state::{Change, GroupConfig, TopicConfig};
 use crate::topics::attributes::{self, AttributeError, GROUP_ATTRIBUTES};
 use crate::topics::create;
@@ -38,8 +36,6 @@ pub enum GroupError {
     RetryPolicy(#[from] RetryPolicyError),
     #[error("retryMaxTimes {0} would mean no retries, not unlimited ones; use 0 or a large number")]
     NegativeRetries(i32),
-    #[error("lite topics require feature level {LIGHT_QUEUES_SINCE}; {LEVEL_ADVICE}")]
-    LiteUnsupported,
     #[error(transparent)]
     Attributes(#[from] AttributeError),
     /// The group does not exist and cannot be created automatically.
@@ -61,11 +57,6 @@ pub async fn update(
     groups.iter().try_for_each(validate)?;
     let groups = groups.into_iter().map(|requested| build_config(node, request, requested));
     let groups = groups.collect::<Result<Vec<_>, _>>()?;
-    if groups.iter().any(|group| group.lite_parent().is_some())
-        && node.group.views.borrow().group_feature_level < LIGHT_QUEUES_SINCE
-    {
-        return Err(GroupError::LiteUnsupported);
-    }
     if request.is_dry_run() {
         return Ok(());
     }
@@ -93,8 +84,6 @@ fn build_config(
     let existing = node.group.tables().group(&group.name).cloned();
     let follows_topic_order = follows_topic_order(request, existing.as_ref());
     let before = existing.map(|existing| existing.attributes);
-    let signed =
-        node.services.recent_removals.drop_repeats(&group.name, &signed, before.as_ref(), node.monotonic());
     let level = node.group.views.borrow().group_feature_level;
     let attributes = attributes::apply_changes(&signed, GROUP_ATTRIBUTES, before.as_ref(), level)?;
     let mut group = GroupConfig { attributes, ..group };

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use protocol::command::route::{GRPC_FIELD, GrpcRoute, MISSING_GROUPS_FIELD};
 use protocol::route::TopicRouteData;
-use protocol::{Command, RequestCode, ResponseCode, names, perm};
+use protocol::{Command, RequestCode, ResponseCode, perm};
 
 use crate::node::Node;
 use crate::node::ticks::Ticks;
@@ -108,7 +108,7 @@ async fn check_one(node: &Node, config: &TopicConfig) -> Result<(), SplitParent>
             queries.push(node.client.call(addr, request.clone(), QUERY_TIMEOUT));
         }
     }
-    let is_other = |name: &String| name != own && names::first_name(name) != Some(own);
+    let is_other = |name: &String| name != own;
     let responses = join_all(queries).await;
     if config.is_lite() && !responses.is_empty() && !responses.iter().flatten().any(is_answer) {
         return Err(SplitParent::Unknown(topic));

@@ -74,12 +74,7 @@ impl From<TopicError> for RequestError {
     fn from(error: TopicError) -> Self {
         let code = match error {
             TopicError::Submit(error) => return error.into(),
-            TopicError::Attribute(_)
-            | TopicError::Unsupported(_)
-            | TopicError::DedupUnsupported
-            | TopicError::QuotasUnsupported
-            | TopicError::LiteUnsupported
-            | TopicError::RetentionUnsupported => code::SYSTEM_ERROR,
+            TopicError::Attribute(_) | TopicError::Unsupported(_) => code::SYSTEM_ERROR,
             TopicError::InvalidName(_)
             | TopicError::Blank
             | TopicError::System(_)
@@ -175,7 +170,6 @@ impl From<GroupError> for RequestError {
             | GroupError::RetryQueues(_)
             | GroupError::RetryPolicy(_)
             | GroupError::NegativeRetries(_)
-            | GroupError::LiteUnsupported
             | GroupError::RetryPolicyTooLong { .. } => code::INVALID_PARAMETER,
         };
         Self::rejected(code, error)

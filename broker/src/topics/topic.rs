@@ -8,18 +8,15 @@ use protocol::perm;
 use protocol::route::TopicConfig as TopicJson;
 use raft::Priority;
 use serde_json::json;
-use store::codec::LEVEL_ADVICE;
 
 use crate::light;
 use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::submit::SubmitError;
 use crate::request::Request;
-use crate::state::archive::ARCHIVE_SINCE;
-use crate::state::light_queues::{LIGHT_QUEUES_SINCE, can_be_parent};
-use crate::state::quota::{QUOTAS_SINCE, Quota};
+use crate::state::light_queues::can_be_parent;
 use crate::state::retention::Retention;
-use crate::state::{Change, FilterType, TopicConfig, WINDOW_ATTRIBUTE};
+use crate::state::{Change, FilterType, TopicConfig};
 use crate::stats::name as stat;
 use crate::topics::attributes::{self, AttributeError, TOPIC_ATTRIBUTES};
 use crate::topics::layout::{self, LayoutError};
@@ -71,16 +68,8 @@ pub enum TopicError {
     Perm(i32),
     #[error(transparent)]
     Attribute(#[from] AttributeError),
-    #[error("the attribute {WINDOW_ATTRIBUTE} requires a higher feature level; {LEVEL_ADVICE}")]
-    DedupUnsupported,
-    #[error("quotas require feature level {QUOTAS_SINCE}; {LEVEL_ADVICE}")]
-    QuotasUnsupported,
-    #[error("lite topics require feature level {LIGHT_QUEUES_SINCE}; {LEVEL_ADVICE}")]
-    LiteUnsupported,
     #[error(transparent)]
     SplitParent(#[from] placement::SplitParent),
-    #[error("retention by topic requires feature level {ARCHIVE_SINCE}; {LEVEL_ADVICE}")]
-    RetentionUnsupported,
     #[error(transparent)]
     Submit(#[from] SubmitError),
 }
@@ -254,9 +243,6 @@ fn build_config(
     if let Some((_, advice)) = UNSUPPORTED.iter().find(|(setting, _)| sets(*setting)) {
         return Err(TopicError::Unsupported(advice));
     }
-    if sets("message.type=LITE") && node.group.views.borrow().group_feature_level < LIGHT_QUEUES_SINCE {
-        return Err(TopicError::LiteUnsupported);
-    }
     if sets("message.type=LITE") && !can_be_parent(&requested.topic) {
         return Err(TopicError::Unsupported("lite topics in retry or dead-letter topics"));
     }
@@ -267,19 +253,8 @@ fn build_config(
         return Err(TopicError::Perm(requested.perm));
     }
     let before = existing.map(|topic| &topic.attributes);
-    let attributes =
-        node.services.recent_removals.drop_repeats(&requested.topic, attributes, before, node.monotonic());
     let level = node.group.views.borrow().group_feature_level;
-    let attributes = attributes::apply_changes(&attributes, TOPIC_ATTRIBUTES, before, level)?;
-    if attributes.contains_key(WINDOW_ATTRIBUTE) && !create::supports_dedup(node) {
-        return Err(TopicError::DedupUnsupported);
-    }
-    if Retention::of(&attributes).has_limit() && !node.group.has_archive() {
-        return Err(TopicError::RetentionUnsupported);
-    }
-    if Quota::of(&attributes).is_some() && node.group.views.borrow().group_feature_level < QUOTAS_SINCE {
-        return Err(TopicError::QuotasUnsupported);
-    }
+    let attributes = attributes::apply_changes(attributes, TOPIC_ATTRIBUTES, before, level)?;
     let topic = TopicConfig {
         name: requested.topic,
         read_queue_nums: requested.read_queue_nums,
@@ -309,7 +284,6 @@ pub fn is_system(node: &Node, topic: &str) -> bool {
     names::is_system_topic(topic)
         || topic == cluster
         || topic == node.group.name()
-        || names::first_name(topic) == Some(node.group.name())
         || topic == names::reply_topic(cluster)
 }
 

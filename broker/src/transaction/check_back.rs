@@ -1,9 +1,7 @@
 //! Transaction check-back. The leader queries producers about half messages that are still open, and gives up
 //! on those that are never resolved. It then still asks about them, but rarely.
 //!
-//! The producer may be connected to any node. Below feature level 9 the leader knows only its own producers,
-//! which can take a minute to reappear after a failover. A check-back that reaches no producer does not count
-//! as an attempt.
+//! The producer may be connected to any node. A check-back that reaches no producer does not count as an attempt.
 //!
 //! gRPC producers have no groups: all producers of a topic share its name, with or without a checker. Those that have
 //! sent a half message also join the topic's [`senders_group`], and are preferred.

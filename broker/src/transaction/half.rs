@@ -2,7 +2,6 @@
 
 use protocol::ResponseCode as code;
 use protocol::message::properties;
-use store::codec::{LEVEL_ADVICE, MESSAGING_SINCE};
 
 use crate::delay;
 use crate::node::Node;
@@ -47,14 +46,6 @@ pub fn check_half(node: &Node, sent: &str, reconsume_times: i32) -> Result<bool,
         let host = &node.config.network.advertised_host;
         let remark = format!("the broker[{host}] sending transaction message is forbidden");
         return Err(Rejection::new(code::NO_PERMISSION, remark));
-    }
-    let level = node.group.views.borrow().group_feature_level;
-    if level < MESSAGING_SINCE {
-        let remark = format!(
-            "transaction messages require feature level {MESSAGING_SINCE}, but the group is at {level}; \
-             {LEVEL_ADVICE}"
-        );
-        return Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark));
     }
     let open = node.group.tables().half_messages().count();
     if open >= OPEN_MAX {

@@ -46,9 +46,7 @@ impl From<EndError> for RequestError {
             // The next leader can settle it.
             EndError::NotLeader => return Self::NotLeader,
             EndError::Propose(ProposeError::Unknown) => return Self::Unknown(error.to_string()),
-            EndError::Propose(ProposeError::NoSpace { .. } | ProposeError::FeatureLevel { .. }) => {
-                code::SERVICE_NOT_AVAILABLE
-            }
+            EndError::Propose(ProposeError::NoSpace { .. }) => code::SERVICE_NOT_AVAILABLE,
             EndError::Propose(ProposeError::Overloaded) | EndError::TooManyReads(_) => code::SYSTEM_BUSY,
             EndError::TooLate { .. } | EndError::Repeated(_) => code::ILLEGAL_OPERATION,
             EndError::TopicDeleted(_) => code::TOPIC_NOT_EXIST,

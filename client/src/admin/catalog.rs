@@ -1,6 +1,6 @@
 //! Paged listings of topics, consumer groups and clients, and offset resets with a preview.
 //!
-//! These are Trireme extensions: RocketMQ and older builds answer with code 3. Any node of a broker group
+//! These are Trireme extensions: RocketMQ answers with code 3. Any node of a broker group
 //! can be asked, and the answer covers the whole group.
 
 use std::collections::BTreeMap;

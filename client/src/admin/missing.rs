@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use protocol::command::route::MISSING_GROUPS_FIELD;
 use protocol::route::{ClusterInfo, TopicRouteData};
-use protocol::{Command, RequestCode, ResponseCode, names};
+use protocol::{Command, RequestCode, ResponseCode};
 use tokio::time::timeout;
 
 use super::Admin;
@@ -44,7 +44,7 @@ impl Admin {
             .await
             .ok()?
             .ok()?;
-        let mut groups = match (response.code, topic) {
+        let groups = match (response.code, topic) {
             (ResponseCode::SUCCESS, Some(_)) => TopicRouteData::read(&response.body).ok()?.broker_datas,
             (ResponseCode::SUCCESS, None) => {
                 ClusterInfo::read(&response.body).ok()?.broker_addr_table.into_values().collect()
@@ -52,7 +52,6 @@ impl Admin {
             (ResponseCode::TOPIC_NOT_EXIST, _) => Vec::new(),
             _ => return None,
         };
-        groups.retain(|group| names::first_name(&group.broker_name).is_none());
         Some(KnownGroups {
             addrs: groups.iter().flat_map(|group| group.broker_addrs.values().cloned()).collect(),
             registered: groups.into_iter().map(|group| (group.broker_name, group.cluster)).collect(),

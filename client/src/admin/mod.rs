@@ -23,7 +23,7 @@ use protocol::json::JsonError;
 use protocol::proof::RegisterSecret;
 use protocol::route::ClusterInfo;
 use protocol::signature::Credentials;
-use protocol::{Command, Header, names};
+use protocol::{Command, Header};
 
 use crate::config::ClientConfig;
 use crate::core::ClientCore;
@@ -182,7 +182,6 @@ impl Admin {
             Ok(route
                 .broker_datas
                 .iter()
-                .filter(|group| names::first_name(&group.broker_name).is_none())
                 .map(|group| (group.broker_name.clone(), group.leader_addr().map(str::to_owned)))
                 .collect())
         })

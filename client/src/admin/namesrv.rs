@@ -7,15 +7,14 @@ use protocol::command::route::{
     GetTopicsByCluster, PutKvConfig, WipeWritePermResponse, WritePerm,
 };
 use protocol::route::{ClusterInfo, KvTable, TopicList, TopicRouteData};
-use protocol::{Command, Header, RequestCode, ResponseCode, names};
+use protocol::{Command, Header, RequestCode, ResponseCode};
 
 use super::{Admin, parse_body};
 use crate::error::ClientError;
 use crate::transport::{invalid_response, rejection_error};
 
 impl Admin {
-    /// Returns all clusters, broker groups and nodes. Second names are omitted, because they refer to the
-    /// same nodes.
+    /// Returns all clusters, broker groups and nodes.
     ///
     /// # Errors
     /// Fails if no name server responds.
@@ -23,9 +22,6 @@ impl Admin {
         let (response, code) =
             self.call_any_namesrv(Command::request(RequestCode::GET_BROKER_CLUSTER_INFO)).await?;
         let mut info = parse_body(&self.namesrv_list(), code, &response, ClusterInfo::read)?;
-        let is_primary = |name: &String| names::first_name(name).is_none();
-        info.broker_addr_table.retain(|name, _| is_primary(name));
-        info.cluster_addr_table.values_mut().for_each(|groups| groups.retain(is_primary));
         self.take_detours(&mut info).await;
         Ok(info)
     }

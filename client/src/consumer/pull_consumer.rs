@@ -120,13 +120,6 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// The former name of [`wanted`](Self::wanted), for tags.
-    #[deprecated(note = "use `wanted`")]
-    #[must_use]
-    pub fn expression(self, expression: impl Into<String>) -> Self {
-        self.wanted(expression.into())
-    }
-
     /// Sets the maximum number of messages per pull.
     #[must_use]
     pub fn messages_max(mut self, messages: i32) -> Self {

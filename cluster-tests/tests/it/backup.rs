@@ -31,8 +31,7 @@ fn options(name: &str) -> ClusterOptions {
 
 /// `trireme backup` with the words of `line`, in the cluster's directory.
 fn command(cluster: &Cluster, line: &str) -> tokio::process::Command {
-    let admin = cluster.admin(&[]);
-    let mut command = tokio::process::Command::new(admin.as_std().get_program());
+    let mut command = tokio::process::Command::new(harness::binary::built().unwrap());
     command
         .arg("backup")
         .args(line.split(' '))

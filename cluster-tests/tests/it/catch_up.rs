@@ -10,7 +10,6 @@ use platform::{Net as _, TokioNet};
 use protocol::command::access::UserInfo;
 use protocol::command::pull::{PullRequest, sys_flag};
 use protocol::{Command, RequestCode, ResponseCode as code};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::Instant;
 
 use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
@@ -272,30 +271,6 @@ async fn a_drain_that_loses_the_majority_is_refused_unless_forced() {
     assert_eq!(cluster.status(one).await.unwrap().drained_in_ms, None);
     assert!(drain(one, "--wait --force").await.0);
     group.cluster.finish().await.unwrap();
-}
-
-#[tokio::test]
-async fn draining_a_build_without_drain_says_what_to_do_instead() {
-    let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
-    let addr = listener.local_addr();
-    let old_node = tokio::spawn(async move {
-        loop {
-            let mut connection = listener.accept().await.unwrap();
-            let mut request = [0; 4096];
-            let bytes = connection.reader.read(&mut request).await.unwrap();
-            let is_status = request[..bytes].starts_with(b"GET /status");
-            let (status, body) = if is_status {
-                ("200 OK", r#"{"node":"n0","voters":["n0"]}"#)
-            } else {
-                ("404 Not Found", "")
-            };
-            let response = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-            connection.writer.write_all(response.as_bytes()).await.unwrap();
-        }
-    });
-    let (is_drained, output) = admin(&format!("drain n0 --wait -a {addr}")).await;
-    assert!(!is_drained && output.contains("older build") && output.contains("transferLeader"), "{output}");
-    old_node.abort();
 }
 
 #[tokio::test]

@@ -335,27 +335,3 @@ async fn a_heartbeat_outlasts_the_lease_of_a_follower_that_was_just_cut_off() {
     assert_eq!(call(&group, two, pull("G")).await.code, code::PULL_NOT_FOUND);
     group.cluster.finish().await.unwrap();
 }
-
-#[tokio::test]
-#[ignore = "slow"]
-async fn nodes_share_their_clients_once_the_last_one_is_upgraded() {
-    let (group, _) =
-        start(ClusterOptions { old_nodes: vec![(2, 8)], ..ClusterOptions::new("registry-upgrade") }).await;
-    let _a = consumer(&group, 0, "G", "a").await;
-    let _b = consumer(&group, 1, "G", "b").await;
-    assert_eq!(listed(&group, 0, "G").await, ["a"]);
-
-    group.cluster.stop(2).await.unwrap();
-    group.cluster.set_feature_level_max(2, None);
-    group.cluster.start_node(2).await.unwrap();
-    for node in 0..3 {
-        eventually("the node to know both consumers", WAIT_TIMEOUT, async || {
-            let request = group_request(RequestCode::GET_CONSUMER_CONNECTION_LIST, "G");
-            let response =
-                group.client.call(&group.cluster.broker_addr(node), request, REQUEST_TIMEOUT).await.ok()?;
-            (response.code == code::SUCCESS && listed(&group, node, "G").await == ["a", "b"]).then_some(())
-        })
-        .await;
-    }
-    group.cluster.finish().await.unwrap();
-}

@@ -1,49 +1,22 @@
-//! Draining a node before a shutdown, and where its consumers are redirected.
+//! Draining a node before a shutdown.
 
 use std::time::Duration;
 
-use harness::{ClusterOptions, eventually};
+use harness::ClusterOptions;
 use tokio::time::{Instant, interval};
 
 use crate::fixture::TestGroup;
-
-const PULL_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The broker ID of a follower.
-fn follower_broker_id(node: usize) -> u64 {
-    node as u64 + 1
-}
-
-/// The broker ID that `node` suggests for the next pull of each queue.
-async fn next_nodes(group: &TestGroup, node: usize) -> Vec<u64> {
-    let mut next = Vec::new();
-    for queue in TestGroup::queues() {
-        let page =
-            group.client.pull(&group.cluster.broker_addr(node), &queue, 0, 1, PULL_TIMEOUT).await.unwrap();
-        next.push(page.next_node);
-    }
-    next
-}
 
 /// Clients that know only the draining node's address and never retry see no errors. The node does not accept
 /// leadership again.
 #[tokio::test]
 async fn a_draining_node_transfers_leadership_and_keeps_serving() {
-    let options = ClusterOptions::new("drain").with("pullFromFollowers", true);
+    let options = ClusterOptions::new("drain");
     let group = TestGroup::start_exclusive(options).await;
     let old = group.wait_for_convergence().await;
     let load = group.load_to(vec![group.cluster.broker_addr(old)]);
     load.wait_for_acks(100).await;
     assert_eq!(group.cluster.status(old).await.unwrap().drained_in_ms, None);
-    let mut followers: Vec<_> = (0..3).filter(|node| *node != old).map(follower_broker_id).collect();
-    // The leader names a follower only after it has reported that it is caught up.
-    eventually("the queues to be spread over the followers", harness::WAIT_TIMEOUT, async || {
-        let mut spread = next_nodes(&group, old).await;
-        spread.sort_unstable();
-        spread.dedup();
-        (spread == followers).then_some(())
-    })
-    .await;
 
     group.cluster.drain(old, true).await.unwrap();
     let new = group.wait_for_new_leader(old).await;
@@ -54,21 +27,10 @@ async fn a_draining_node_transfers_leadership_and_keeps_serving() {
         group.cluster.transfer_leader(new, old).await.is_err(),
         "a draining node must not accept leadership"
     );
-    assert_eq!(
-        next_nodes(&group, old).await,
-        [follower_broker_id(3 - old - new); 3],
-        "the old and the new route have it"
-    );
-    followers = (0..3).filter(|node| ![old, new].contains(node)).map(follower_broker_id).collect();
-    let (mut tick, deadline) = (interval(Duration::from_millis(100)), Instant::now() + harness::WAIT_TIMEOUT);
-    while next_nodes(&group, new).await != vec![followers[0]; 3] {
-        assert!(Instant::now() < deadline, "{:?}, not {followers:?}", next_nodes(&group, new).await);
-        tick.tick().await;
-    }
 
     group.cluster.drain(old, false).await.unwrap();
     assert_eq!(group.cluster.status(old).await.unwrap().drained_in_ms, None);
-    let deadline = Instant::now() + harness::WAIT_TIMEOUT;
+    let (mut tick, deadline) = (interval(Duration::from_millis(100)), Instant::now() + harness::WAIT_TIMEOUT);
     while group.cluster.transfer_leader(new, old).await.is_err() {
         assert!(Instant::now() < deadline, "the node must accept leadership again");
         tick.tick().await;

@@ -133,6 +133,26 @@ impl TestGroup {
         if self.rng.lock().random() { [one, other] } else { [other, one] }
     }
 
+    /// Makes `node` the leader. A node that has just restarted may decline at first.
+    pub async fn lead(&self, node: usize) {
+        harness::eventually("a leadership transfer", harness::WAIT_TIMEOUT, async || {
+            let leader = self.leader().await;
+            (leader == node || self.cluster.transfer_leader(leader, node).await.is_ok()).then_some(())
+        })
+        .await;
+    }
+
+    /// Restarts a node of the last release on this build, without `holdFeatureLevel` in its file.
+    pub async fn upgrade_held_node(&self, node: usize) {
+        self.cluster.stop(node).await.unwrap();
+        let path = self.cluster.dir().join(format!("broker-n{node}.conf"));
+        let text = harness::files::read(&path).unwrap().replace("holdFeatureLevel", "#");
+        harness::files::write(&path, &text).unwrap();
+        self.cluster
+            .set_binary(node, tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap());
+        self.cluster.start_node(node).await.unwrap();
+    }
+
     /// Waits until a node other than `old` is the leader.
     pub async fn wait_for_new_leader(&self, old: usize) -> usize {
         self.cluster.wait_for("another leader", |view| view.leader().filter(|leader| *leader != old)).await
@@ -170,4 +190,10 @@ impl TestGroup {
         self.run.check(&self.cluster).await.unwrap();
         self.cluster.finish().await.unwrap();
     }
+}
+
+/// Runs the last release, and keeps its group at feature level 1.
+pub fn held_at_level_1(options: ClusterOptions) -> ClusterOptions {
+    ClusterOptions { binary: Some(harness::binary::released().unwrap()), ..options }
+        .with("holdFeatureLevel", true)
 }

@@ -2,11 +2,12 @@
 
 mod filters;
 
-use harness::ClusterOptions;
+use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
+use protocol::command::admin::{BrokerStatsData, ConsumeStats};
 use protocol::{Command, RequestCode, ResponseCode as code};
 use serde_json::json;
 
-use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
+use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 #[tokio::test]
 #[ignore = "slow"]
@@ -47,8 +48,7 @@ async fn the_leader_moves_no_consumer_back_that_a_follower_has_served() {
 
 #[tokio::test]
 async fn a_follower_serves_a_consumer_that_registered_at_the_leader() {
-    let group =
-        TestGroup::start_with(ClusterOptions::new("pull-unheard").with("pullFromFollowers", true)).await;
+    let group = TestGroup::start("pull-unheard").await;
     group.send_some().await;
     let leader = group.wait_for_convergence().await;
     let [leader, follower] = [leader, (leader + 1) % 3].map(|node| group.cluster.broker_addr(node));
@@ -66,4 +66,39 @@ async fn a_follower_serves_a_consumer_that_registered_at_the_leader() {
     let response = group.client.call(&follower, pull, REQUEST_TIMEOUT).await.unwrap();
     assert_eq!(response.code, code::SUCCESS, "{response:?}");
     group.verify().await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_leader_reports_what_consumers_pull_from_followers() {
+    let group = TestGroup::start("group-rates").await;
+    let leader = group.wait_for_convergence().await;
+    group.send_some().await;
+    let followers = group.followers(leader).map(|id| group.cluster.broker_addr(id));
+    let (client, leader) = (&group.client, group.cluster.broker_addr(leader));
+    client.create_group(&leader, GROUP, REQUEST_TIMEOUT).await.unwrap();
+    let mut pulled = 0;
+    for addr in &followers {
+        pulled += eventually("a follower to serve messages", WAIT_TIMEOUT, async || {
+            let page = client.pull(addr, &TestGroup::queues()[0], 0, 32, REQUEST_TIMEOUT).await.ok()?;
+            Some(page.messages.len() as i64).filter(|count| *count > 0)
+        })
+        .await;
+    }
+    // Counters are sampled every 10 s.
+    eventually("the rates to cover both followers", WAIT_TIMEOUT, async || {
+        let stats = Command::request(RequestCode::VIEW_BROKER_STATS_DATA)
+            .with("statsName", "GROUP_GET_NUMS")
+            .with("statsKey", format!("{TOPIC}@{GROUP}"));
+        let stats =
+            BrokerStatsData::read(&client.call_ok(&leader, stats, REQUEST_TIMEOUT).await.ok()?.body).unwrap();
+        let progress = Command::request(RequestCode::GET_CONSUME_STATS)
+            .with("consumerGroup", GROUP)
+            .with("topic", TOPIC);
+        let progress =
+            ConsumeStats::read(&client.call_ok(&leader, progress, REQUEST_TIMEOUT).await.ok()?.body).unwrap();
+        (stats.stats_minute.sum == pulled && progress.consume_tps > 0.0).then_some(())
+    })
+    .await;
+    group.cluster.finish().await.unwrap();
 }

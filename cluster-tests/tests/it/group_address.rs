@@ -39,13 +39,11 @@ async fn is_leader(cluster: &Cluster, node: usize) -> u16 {
 #[tokio::test]
 #[ignore = "slow"]
 async fn routes_show_the_address_through_an_election_and_cluster_views_show_the_nodes() {
-    let options = ClusterOptions::new("address").with("secondName", true);
+    let options = ClusterOptions::new("address");
     let group = TestGroup::start_with(options).await;
     let leader = group.wait_for_convergence().await;
     let [follower, last] = group.followers(leader);
     let cluster = &group.cluster;
-    eventually("the second name", WAIT_TIMEOUT, async || (route(&group).await.len() == 2).then_some(()))
-        .await;
     eventually("/is-leader", WAIT_TIMEOUT, async || {
         ([is_leader(cluster, leader).await, is_leader(cluster, follower).await] == [200, 503]).then_some(())
     })
@@ -177,26 +175,4 @@ async fn a_node_that_is_cut_off_rejects_pulls_and_closes_connections_but_an_elec
     );
     cluster.links().heal();
     group.verify().await;
-}
-
-#[tokio::test]
-#[ignore = "needs release 0.1.0"]
-async fn an_older_name_server_shows_the_nodes_and_they_raise_an_alarm() {
-    let _permit = crate::fixture::permit().await;
-    let released = harness::binary::released_0_1().unwrap();
-    let options = ClusterOptions { nodes: 1, binary: Some(released), ..ClusterOptions::new("old-namesrv") };
-    let cluster = Cluster::prepare(options.with("groupAddress", ADDRESS)).await.unwrap();
-    cluster.set_binary(0, tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap());
-    cluster.start_namesrv().await.unwrap();
-    cluster.start_node(0).await.unwrap();
-    eventually("the alarm", WAIT_TIMEOUT, async || {
-        let alarms = cluster.status(0).await.ok()?.alarms;
-        alarms.iter().any(|alarm| alarm.contains("has no effect at name server")).then_some(())
-    })
-    .await;
-    let admin = Admin::start(cluster.namesrv_addr().as_str()).await.unwrap();
-    let leaders =
-        eventually("a route", WAIT_TIMEOUT, async || admin.leaders_of_topic("TBW102").await.ok()).await;
-    assert_eq!(leaders[0].1, cluster.broker_addr(0));
-    cluster.finish().await.unwrap();
 }

@@ -86,8 +86,7 @@ async fn a_group_of_five_serves_through_the_loss_of_two_nodes() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn routes_the_proxy_and_the_console_follow_the_replacement_of_every_node() {
-    // With `pullFromFollowers`, every node takes `drainSecondsMax` to leave, so the console can show it.
-    let options = ClusterOptions::new("turnover").with("pullFromFollowers", true).with("drainSecondsMax", 2);
+    let options = ClusterOptions::new("turnover").with("drainSecondsMax", 2);
     let group = TestGroup::start_with(options).await;
     let cluster = &group.cluster;
     let proxy = cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
@@ -97,6 +96,8 @@ async fn routes_the_proxy_and_the_console_follow_the_replacement_of_every_node()
     cluster.add_node(7).await.unwrap();
     Browser::local(&cluster.http_addr(7)).wait_for("", "n7 is not a member").await;
     wait_for_route(&group, &[0, 1, 2]).await;
+    // A former leader takes `drainSecondsMax` to leave, so the console can show it.
+    group.lead(0).await;
     replace(&group, 0, 7, false).await;
     eventually("the console to show the change", WAIT_TIMEOUT, async || {
         let page = browser.get("").await;

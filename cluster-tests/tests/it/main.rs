@@ -48,7 +48,6 @@ mod quotas;
 mod raw_peer;
 mod restart;
 mod restore;
-mod second_name;
 mod takeover;
 mod tls;
 mod transfer;

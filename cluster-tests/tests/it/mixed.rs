@@ -7,8 +7,8 @@ use crate::fixture::TestGroup;
 
 /// The feature level of this build.
 const NEWEST: u16 = 11;
-/// An older feature level, at which sends have no sequence numbers.
-const OLDER: u16 = 5;
+/// The feature level of the last release.
+const OLDER: u16 = 10;
 
 /// Which of a node's two feature levels to read.
 #[derive(Clone, Copy)]
@@ -48,14 +48,14 @@ async fn wait_for_group_level(group: &TestGroup, expected: u16) {
 #[tokio::test]
 async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     let mut options = ClusterOptions::new("mixed");
-    options.old_nodes = vec![(2, 1)];
+    options.old_nodes = vec![(2, OLDER)];
     let group = TestGroup::start_with(options).await;
     let load = group.load();
     let delayed = DelayedLoad::start(&group).await;
     load.wait_for_acks(100).await;
     assert_eq!(level(&group, 0, LevelKind::Build).await, Some(NEWEST));
-    assert_eq!(level(&group, 2, LevelKind::Build).await, Some(1));
-    wait_for_group_level(&group, 1).await;
+    assert_eq!(level(&group, 2, LevelKind::Build).await, Some(OLDER));
+    wait_for_group_level(&group, OLDER).await;
     // Run with each node as the leader, including the old one.
     for node in 0..3 {
         let leader = group.wait_for_convergence().await;
@@ -64,27 +64,15 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
         }
         load.wait_for_acks(50).await;
     }
-    wait_for_group_level(&group, 1).await;
+    wait_for_group_level(&group, OLDER).await;
     group.cluster.stop(2).await.unwrap();
     group.cluster.set_feature_level_max(2, None);
     group.cluster.start_node(2).await.unwrap();
     group.wait_for_convergence().await;
     wait_for_group_level(&group, NEWEST).await;
     load.wait_for_acks(50).await;
-    // Covers delivery in both the old and the new format.
     delayed.verify(&group).await;
-    // From now on the members' addresses are in the log.
     group.cluster.wait_for("every node to apply everything", harness::ClusterView::converged).await;
-    let mut tick = tokio::time::interval(std::time::Duration::from_millis(100));
-    let deadline = tokio::time::Instant::now() + harness::WAIT_TIMEOUT;
-    loop {
-        tick.tick().await;
-        let membership = group.cluster.status(0).await.unwrap().membership;
-        if membership.get(2).is_some_and(|member| member.raft.is_some()) {
-            break;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "{membership:?}");
-    }
     // An old build exits with an error, and the other nodes continue.
     group.cluster.stop(2).await.unwrap();
     group.cluster.set_feature_level_max(2, Some(OLDER));
@@ -93,7 +81,7 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     cluster.wait_for("the old build to end", |_| cluster.crashed_nodes().into_iter().next()).await;
     let logs =
         (1..9).filter_map(|start| harness::files::read(&cluster.dir().join(format!("n2.{start}.log"))).ok());
-    let message = "use a newer build";
+    let message = "a newer build is required";
     assert!(logs.into_iter().any(|log| log.contains(message)), "{message:?} is nowhere");
     group.cluster.set_feature_level_max(2, None);
     group.cluster.start_node(2).await.unwrap();
@@ -103,7 +91,6 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     group.verify().await;
 }
 
-/// Sends with and without sequence numbers are in flight together; none may be lost or duplicated.
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_rolling_upgrade_loses_and_duplicates_nothing() {

@@ -134,9 +134,27 @@ async fn assert_opens_in(ahead: Duration, archive: &[u8], conversion: Conversion
         }
     }
     cluster.start_namesrv().await.unwrap();
-    for id in 0..cluster.size() {
+    // One node is down. The others are copies, so they vote without it only on an operator's word.
+    for id in 0..2 {
         cluster.start_node(id).await.unwrap();
     }
+    for id in 0..2 {
+        let force = async || {
+            cluster.admin(&["bootstrap", "--force", "-a", &cluster.http_addr(id)]).output().await.ok()
+        };
+        harness::eventually("the node to vote", harness::WAIT_TIMEOUT, async || {
+            let is_fenced = cluster.status(id).await.ok()?.fenced;
+            (!is_fenced || force().await?.status.success()).then_some(())
+        })
+        .await;
+    }
+    for id in 0..2 {
+        cluster
+            .wait_for("the node to serve", |view| view.status(id).filter(|status| status.ready).map(drop))
+            .await;
+        assert_contents(&cluster, id, &expected).await;
+    }
+    cluster.start_node(2).await.unwrap();
     cluster.wait_for("all nodes to follow one leader", ClusterView::converged).await;
     cluster.wait_until_idle().await;
     for id in 0..cluster.size() {

@@ -155,7 +155,7 @@ async fn assert_no_stale_reads(group: TestGroup, is_suspended: bool) {
 #[tokio::test]
 #[ignore = "slow"]
 async fn requests_left_in_the_sockets_of_a_paused_node_are_dropped() {
-    let options = ClusterOptions::new("pause-old-request").with("secondName", true);
+    let options = ClusterOptions::new("pause-old-request");
     let group = TestGroup::start_with(options).await;
     let leader = group.wait_for_convergence().await;
     let [follower, _] = group.followers(leader);
@@ -163,14 +163,14 @@ async fn requests_left_in_the_sockets_of_a_paused_node_are_dropped() {
     group.client.create_topic(&live_addr, "Kept", 1, REQUEST_TIMEOUT).await.unwrap();
     // This opens the connection to the node.
     group.client.create_topic(&paused_addr, "First", 1, REQUEST_TIMEOUT).await.unwrap();
-    let second = group.cluster.second_addr(follower);
-    group.client.create_topic(&second, "First", 1, REQUEST_TIMEOUT).await.unwrap();
+    let second = harness::raw_client::RawClient::new("second");
+    second.create_topic(&paused_addr, "First", 1, REQUEST_TIMEOUT).await.unwrap();
     group.cluster.pause(follower).await.unwrap();
     let delete = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).with("topic", "Kept");
     let call_timeout = Duration::from_secs(4);
     let (deleted, widened) = tokio::join!(
         group.client.call(&paused_addr, delete, call_timeout),
-        group.client.create_topic(&second, "Kept", 7, call_timeout),
+        second.create_topic(&paused_addr, "Kept", 7, call_timeout),
     );
     assert!(deleted.is_err() && widened.is_err(), "a paused node responded");
     group.cluster.resume(follower).await.unwrap();

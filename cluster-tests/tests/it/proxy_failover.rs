@@ -6,7 +6,6 @@ mod relay;
 mod verify;
 mod wire;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use harness::outcome::Outcome;
@@ -36,8 +35,6 @@ enum Guarantee {
     Transparent,
     /// Sends may fail, but all that are stored are in order.
     Ordered,
-    /// Only acknowledged sends are in order.
-    AckedOrdered,
 }
 
 impl Fixture {
@@ -69,9 +66,7 @@ impl Fixture {
         let log = Log::read(&group.client, &group.cluster.broker_addr(leader)).await;
         for sends in &connections {
             log.assert_consistent(sends);
-            let is_ordered =
-                |send: &&SendRecord| guarantee != Guarantee::AckedOrdered || send.outcome() == Outcome::Acked;
-            log.assert_ordered(sends.iter().filter(is_ordered));
+            log.assert_ordered(sends.iter());
         }
         for sends in connections.iter().filter(|_| guarantee == Guarantee::Transparent) {
             log.assert_complete(sends);
@@ -309,22 +304,10 @@ async fn send_half_message(group: &TestGroup, wire: &mut Wire, queue: &Queue, va
         .with("msgId", value)
 }
 
-/// These nodes have no sessions, so in-flight sends end with an unknown outcome. Nothing fences a node that
-/// was paused or cut off: it may still forward such a send to the next leader, which then stores it late, but
-/// only once.
-#[tokio::test]
-#[ignore = "needs release 0.1.0"]
-async fn nodes_of_release_0_1_fail_over_and_are_upgraded_behind_the_proxy() {
-    fail_over_and_upgrade(binary::released_0_1().unwrap(), Guarantee::AckedOrdered).await;
-}
-
 #[tokio::test]
 #[ignore = "needs the last release"]
 async fn nodes_of_the_last_release_fail_over_and_are_upgraded_behind_the_proxy() {
-    fail_over_and_upgrade(binary::released().unwrap(), Guarantee::Transparent).await;
-}
-
-async fn fail_over_and_upgrade(released: PathBuf, guarantee: Guarantee) {
+    let released = binary::released().unwrap();
     let options = ClusterOptions { binary: Some(released), ..ClusterOptions::new("proxy-released") };
     let fixture = Fixture::in_front_of(TestGroup::start_with(options).await).await;
     let Fixture { group, producers, .. } = &fixture;
@@ -349,7 +332,7 @@ async fn fail_over_and_upgrade(released: PathBuf, guarantee: Guarantee) {
     }
     group.cluster.wait_for("the group to reach the new feature level", ClusterView::at_newest_level).await;
     fixture.transfer_to(0).await;
-    fixture.finish(guarantee).await;
+    fixture.finish(Guarantee::Transparent).await;
 }
 
 #[tokio::test]

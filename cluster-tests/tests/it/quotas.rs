@@ -3,7 +3,7 @@
 use client::Credentials;
 use grpc::messages::Code;
 use harness::raw_client::{Queue, RawClient};
-use harness::{ClientProxyOptions, Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
+use harness::{ClientProxyOptions, Cluster, ClusterView, WAIT_TIMEOUT, eventually};
 use platform::TokioNet;
 use protocol::{Command, ResponseCode};
 use serde_json::{Value, json};
@@ -99,24 +99,13 @@ async fn quotas_hold_on_every_path_and_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_quota_that_would_not_apply_is_refused() {
-    let group = TestGroup::start_with(ClusterOptions {
-        old_nodes: vec![(2, 9)],
-        ..ClusterOptions::new("old-quotas")
-    })
-    .await;
-    group
-        .cluster
-        .wait_for("level 9", |view| view.status(2).filter(|status| status.feature_level.group == 9).map(drop))
-        .await;
+async fn an_invalid_quota_is_refused() {
+    let group = TestGroup::start("invalid-quotas").await;
     change(&group, "createUser -u app -p secret", 0, &[]).await;
     for verb in ["updateTopic -t logs -r 3", "updateUser -u app"] {
-        for (attribute, advice) in [
-            ("bytes=1M", "upgrade finalize"),
-            ("bytes=fast", "20M"),
-            ("messages=0", "1000"),
-            ("size=1", "unsupported key"),
-        ] {
+        for (attribute, advice) in
+            [("bytes=fast", "20M"), ("messages=0", "1000"), ("size=1", "unsupported key")]
+        {
             change(&group, &format!("{verb} -a +quota.send.{attribute}"), 1, &[advice]).await;
         }
     }

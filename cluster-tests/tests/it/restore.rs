@@ -272,19 +272,3 @@ async fn the_golden_backup_is_restored() {
     cluster.digest(0, 0, report["lastIndex"].as_u64().unwrap()).await.expect("every entry is intact");
     cluster.finish().await.unwrap();
 }
-
-/// It knows nothing of restores, and would adopt the old group's members.
-#[tokio::test]
-#[ignore = "needs release 0.1.0"]
-async fn release_0_1_refuses_a_restored_store() {
-    let _permit = crate::fixture::permit().await;
-    let (cluster, _) = restore_golden("restore-released").await;
-    let mut command = tokio::process::Command::new(harness::binary::released_0_1().unwrap());
-    command.args(["broker", "-c"]).arg(cluster.dir().join("broker-n0.conf")).kill_on_drop(true);
-    let output = tokio::time::timeout(WAIT_TIMEOUT, command.output()).await.unwrap().unwrap();
-    assert!(
-        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains("raft/identity"),
-        "{output:?}"
-    );
-    cluster.finish().await.unwrap();
-}

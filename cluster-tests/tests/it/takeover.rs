@@ -405,9 +405,10 @@ async fn a_member_that_takes_over_a_queue_does_not_vouch_for_its_former_owner() 
 }
 
 #[tokio::test]
-async fn a_rewind_outlasts_a_restart_while_the_feature_level_is_held() {
+#[ignore = "needs the last release"]
+async fn a_rewind_from_below_feature_level_10_outlasts_the_upgrade() {
     let options = ClusterOptions { nodes: 1, ..ClusterOptions::new("held-guard") };
-    let group = TestGroup::start_with(options.with("holdFeatureLevel", true)).await;
+    let group = TestGroup::start_with(crate::fixture::held_at_level_1(options)).await;
     let (cluster, addr) = (&group.cluster, group.leader_addr().await);
     send(cluster, 5).await;
     cluster.stop(0).await.unwrap();
@@ -419,7 +420,8 @@ async fn a_rewind_outlasts_a_restart_while_the_feature_level_is_held() {
     search.args(["-rq", "logVerifications"]).arg(cluster.store_dir(0).join("commitlog"));
     eventually("the record", WAIT_TIMEOUT, async || search.status().await.unwrap().success().then_some(()))
         .await;
-    restart_all(cluster).await;
+    group.upgrade_held_node(0).await;
+    group.wait_for_convergence().await;
     let client = RawClient::new(GROUP);
     assert_eq!(pull(&client, &addr, 0).await, 1);
     let error = client.store_offset(&addr, &TestGroup::queues()[0], 8, REQUEST_TIMEOUT).await.unwrap_err();

@@ -1,6 +1,7 @@
 //! `trireme admin upgrade`: holding the feature level, rolling back, and finalizing.
 
 mod load;
+mod old_levels;
 mod rollback;
 
 use harness::{Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
@@ -11,8 +12,8 @@ use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 /// The feature level of this build.
 const NEWEST: u16 = 11;
-/// A level without ordered sends or users. An unheld leader serves no clients until it has left it behind.
-const OLDER: u16 = 5;
+/// The feature level of the last release.
+const OLDER: u16 = 10;
 
 /// Runs this build's `trireme admin`. Returns the exit status, standard output and standard error.
 async fn admin(cluster: &Cluster, args: &str) -> (i32, String, String) {
@@ -52,7 +53,7 @@ async fn a_hold_lasts_through_the_upgrade_and_finalize_needs_every_node() {
     let cluster = &group.cluster;
     cluster.wait_for("the old level", ClusterView::at_newest_level).await;
     assert!(
-        succeed(cluster, "upgrade hold --plan --wait 20").await.contains("would be held at feature level 5")
+        succeed(cluster, "upgrade hold --plan --wait 20").await.contains("would be held at feature level 10")
     );
     assert_eq!(state(cluster).await, json!([OLDER, false, false]));
     succeed(cluster, "upgrade hold").await;
@@ -68,10 +69,10 @@ async fn a_hold_lasts_through_the_upgrade_and_finalize_needs_every_node() {
     }
     group.send_some().await;
     assert!(
-        succeed(cluster, "upgrade finalize --plan").await.contains("would rise from feature level 5 to 11")
+        succeed(cluster, "upgrade finalize --plan").await.contains("would rise from feature level 10 to 11")
     );
     assert_eq!(state(cluster).await, json!([OLDER, true, true]));
-    assert!(succeed(cluster, "upgrade status").await.contains("disabled:  users"));
+    assert!(succeed(cluster, "upgrade status").await.contains("disabled:  deduplication"));
     let metrics =
         web::client::get(&TokioNet, &cluster.http_addr(0), "/metrics", REQUEST_TIMEOUT).await.unwrap();
     let metrics = String::from_utf8_lossy(&metrics.body);
@@ -82,13 +83,10 @@ async fn a_hold_lasts_through_the_upgrade_and_finalize_needs_every_node() {
         assert!(metrics.lines().any(|line| line.starts_with(&prefix) && line.ends_with(&suffix)), "{name}");
     }
     let at_leader = format!("-b {}", group.leader_addr().await);
-    for command in [
-        "createUser -u u -p p",
-        "updateBrokerConfig -k accessMode -v observe",
-        "updateBrokerConfig -k holdFeatureLevel -v false",
-    ] {
-        refuse(cluster, &format!("{command} {at_leader}"), "upgrade finalize").await;
-    }
+    let fraction = format!("updateTopic -t kept -a +retention.time=1h30m {at_leader}");
+    refuse(cluster, &fraction, "below feature level 11").await;
+    refuse(cluster, &format!("updateBrokerConfig -k holdFeatureLevel -v true {at_leader}"), "upgrade hold")
+        .await;
 
     cluster.kill(2).await.unwrap();
     group.wait_for_new_leader(2).await;
@@ -103,31 +101,26 @@ async fn a_hold_lasts_through_the_upgrade_and_finalize_needs_every_node() {
     cluster.heal().await.unwrap();
     succeed(cluster, "upgrade finalize --wait 20").await;
     assert_eq!(state(cluster).await, json!([NEWEST, false, false]));
-    succeed(cluster, &format!("createUser -u u -p p -b {}", group.leader_addr().await)).await;
+    succeed(cluster, &fraction).await;
     group.verify().await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_hold_in_a_file_blocks_finalize_for_all_groups_unless_one_is_chosen() {
+async fn a_hold_applies_to_all_groups_and_finalize_to_the_chosen_one() {
     let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("hold-first") }).await;
     let cluster = &group.cluster;
     let options = ClusterOptions { nodes: 1, ..ClusterOptions::new("hold-second") };
     let options = options.with("brokerName", "second").with("dLegerGroup", "second");
-    let second = options.with("namesrvAddr", cluster.namesrv_addr()).with("holdFeatureLevel", true);
+    let second = options.with("namesrvAddr", cluster.namesrv_addr());
     let second = Cluster::start(second).await.unwrap();
-    let status = eventually("both groups to register", WAIT_TIMEOUT, async || {
+    eventually("both groups to register", WAIT_TIMEOUT, async || {
         let (_, status, _) = admin(cluster, "upgrade status").await;
-        (status.contains("second writes") && status.contains("RaftNode00 writes")).then_some(status)
+        (status.contains("second writes") && status.contains("RaftNode00 writes")).then_some(())
     })
     .await;
-    assert!(
-        status.contains("second writes feature level 1\n  held:      yes, by holdFeatureLevel on n0"),
-        "{status}"
-    );
 
     assert_eq!(succeed(cluster, "upgrade hold").await.matches("is now held").count(), 2);
-    refuse(cluster, "upgrade finalize", "second: the file of n0 sets holdFeatureLevel=true").await;
     refuse(cluster, "upgrade finalize -g third", "known groups are RaftNode00, second").await;
     // At the top level, a hold waits for the next upgrade.
     cluster.stop(0).await.unwrap();
@@ -135,7 +128,7 @@ async fn a_hold_in_a_file_blocks_finalize_for_all_groups_unless_one_is_chosen() 
     assert_eq!(state(cluster).await, json!([NEWEST, true, false]));
     succeed(cluster, "upgrade finalize -g RaftNode00 --wait 20").await;
     assert_eq!(state(cluster).await, json!([NEWEST, false, false]));
-    assert_eq!(state(&second).await, json!([1, true, true]));
+    assert_eq!(state(&second).await, json!([NEWEST, true, false]));
     second.finish().await.unwrap();
     group.cluster.finish().await.unwrap();
 }

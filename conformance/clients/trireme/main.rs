@@ -1,7 +1,7 @@
 //! The conformance driver for Trireme's own client. `conformance/README.md` describes its command line and
 //! output.
 //!
-//! It is built as an example of the client crate: `cargo build -p client --example conformance`.
+//! It is built as an example of the client crate: `cargo build -p trireme-client --example conformance`.
 
 mod filters;
 mod odd;

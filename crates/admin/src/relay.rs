@@ -35,7 +35,7 @@ impl RelayNet {
         }
     }
 
-    /// Asks the node at the client address `addr` for the status of its peer `id`. An older build returns its own.
+    /// Asks the node at the client address `addr` for the status of its peer `id`.
     pub(crate) async fn peer_status(&self, addr: &str, id: &str) -> Option<Status> {
         let request = Command::request(RequestCode::RELAY_HTTP_GET).with("node", id);
         serde_json::from_slice(&call(&self.admin, addr, request).await.ok()?.body).ok()
@@ -112,11 +112,6 @@ async fn call(admin: &Admin, address: &str, request: Command) -> anyhow::Result<
     let response = admin.ask_at(address, request).await?;
     match response.code {
         ResponseCode::SUCCESS => Ok(response),
-        ResponseCode::REQUEST_CODE_NOT_SUPPORTED => {
-            bail!(
-                "only the group's address {address} is reachable, and its build is too old to report on its nodes"
-            )
-        }
         _ => bail!("through {address}: {}", response.remark.unwrap_or_default()),
     }
 }

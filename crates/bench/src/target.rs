@@ -159,10 +159,10 @@ mod tests {
         let queues = |name: &str, perm: u32| json!({"brokerName": name, "perm": perm, "writeQueueNums": 4});
         let route = json!({
             "brokerDatas": [
-                broker("a", json!({"0": "a:1", "2": "b:1"})), broker("zz-a", json!({"0": "b:2"})), broker("b", json!({"1": "c:1"})),
+                broker("a", json!({"0": "a:1", "2": "b:1"})), broker("d", json!({"0": "b:2"})), broker("b", json!({"1": "c:1"})),
                 broker("c", json!({"0": "d:1"})),
             ],
-            "queueDatas": [queues("a", 6), queues("zz-a", 2), queues("b", 6), queues("c", 4)],
+            "queueDatas": [queues("a", 6), queues("d", 2), queues("b", 6), queues("c", 4)],
         });
         let endpoint = |broker: &str, addr: &str, is_readable| Endpoint {
             broker: broker.into(),
@@ -170,6 +170,6 @@ mod tests {
             queues: 4,
             is_readable,
         };
-        assert_eq!(endpoints(&route), [endpoint("a", "a:1", true), endpoint("zz-a", "b:2", false)]);
+        assert_eq!(endpoints(&route), [endpoint("a", "a:1", true), endpoint("d", "b:2", false)]);
     }
 }

@@ -29,20 +29,8 @@ pub fn built() -> Result<PathBuf> {
 /// # Errors
 /// Fails if the variable is not set.
 pub fn released() -> Result<PathBuf> {
-    named_by("TRIREME_RELEASED")
-}
-
-/// The binary of release 0.1.0, which `TRIREME_RELEASED_0_1` names. It has no gRPC, console, proxy or backups.
-///
-/// # Errors
-/// Fails if the variable is not set.
-pub fn released_0_1() -> Result<PathBuf> {
-    named_by("TRIREME_RELEASED_0_1")
-}
-
-fn named_by(variable: &str) -> Result<PathBuf> {
-    let path = std::env::var_os(variable).filter(|path| !path.is_empty());
-    path.map(PathBuf::from).with_context(|| format!("{variable} is not set; run `cargo xtask test --all`"))
+    let path = std::env::var_os("TRIREME_RELEASED").filter(|path| !path.is_empty());
+    path.map(PathBuf::from).context("TRIREME_RELEASED is not set; run `cargo xtask test --all`")
 }
 
 /// Brings the given cargo targets up to date in the running test's profile, and returns its output directory.

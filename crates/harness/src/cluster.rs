@@ -268,11 +268,6 @@ impl Cluster {
         self.node_addr(id, Port::Remoting)
     }
 
-    /// `host:port` where the node serves the group's second name.
-    pub fn second_addr(&self, id: usize) -> String {
-        self.node_addr(id, Port::Second)
-    }
-
     /// The client addresses of all members.
     pub fn broker_addrs(&self) -> Vec<String> {
         self.members().into_iter().map(|id| self.broker_addr(id)).collect()

@@ -10,8 +10,6 @@ pub const GROUP_CHARS_MAX: usize = 255;
 
 /// The prefix of a consumer group's retry topic.
 pub const RETRY_PREFIX: &str = "%RETRY%";
-/// The prefix of a broker group's second name.
-pub const SECOND_PREFIX: &str = "zz-";
 /// Separates the group from the topic in a pop retry topic. Neither name can contain it.
 pub const POP_RETRY_SEPARATOR: char = '+';
 /// The prefix of a consumer group's dead letter topic.
@@ -159,17 +157,6 @@ pub fn is_not_sendable(topic: &str) -> bool {
 /// Whether a group belongs to the system and is created even when automatic creation is off.
 pub fn is_system_group(group: &str) -> bool {
     group.starts_with(SYSTEM_GROUP_PREFIX)
-}
-
-/// The write-only second name of a broker group. Routes are sorted by name, and the prefix puts all second
-/// names after the primary ones.
-pub fn second_name(group: &str) -> String {
-    format!("{SECOND_PREFIX}{group}")
-}
-
-/// The broker group of a second name; `None` for other names.
-pub fn first_name(second: &str) -> Option<&str> {
-    second.strip_prefix(SECOND_PREFIX)
 }
 
 /// The retry topic of a consumer group.

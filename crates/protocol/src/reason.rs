@@ -53,7 +53,7 @@ impl Reason {
         named.or_else(|| Self::from_remark(response.code, response.remark.as_deref()?))
     }
 
-    /// Recognizes the remarks of RocketMQ and of releases up to 0.2, which lack the field. Nothing else may branch on a
+    /// Recognizes the remarks of RocketMQ, and those of our own that lack the field. Nothing else may branch on a
     /// remark.
     pub fn from_remark(response_code: i32, remark: &str) -> Option<Self> {
         Some(match (response_code, remark) {

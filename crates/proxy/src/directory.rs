@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use platform::{Net, watch};
 use protocol::route::{BrokerData, ClusterInfo};
-use protocol::{Command, RequestCode, ResponseCode, names};
+use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{LogLimit, Server, ServerConfig, SharedLimits};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -174,12 +174,9 @@ impl Directory {
             _ => {}
         }
         let Ok(groups) = groups else { return };
-        let is_first_name =
-            |name: &&String| !names::first_name(name).is_some_and(|first| groups.contains_key(first));
         for (name, nodes) in &groups {
-            if self.port_of(name).is_none() && self.config.group_port_range.is_some() && is_first_name(&name)
-            {
-                let candidates = ports::candidates(&self.config, name, groups.keys().filter(is_first_name));
+            if self.port_of(name).is_none() && self.config.group_port_range.is_some() {
+                let candidates = ports::candidates(&self.config, name, groups.keys());
                 self.serve_discovered(name, candidates).await;
             }
             let group = self.lock().get(name).map(|served| Arc::clone(&served.frontend.group));

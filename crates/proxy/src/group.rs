@@ -44,7 +44,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Leader {
     pub addr: String,
-    /// `None` for a broker without sessions: an older build, or a RocketMQ broker.
+    /// `None` for a RocketMQ broker, which has no sessions.
     pub term: Option<i64>,
     /// Whether the leader accepts a PROXY protocol header from this proxy.
     pub trusts_proxy: bool,

@@ -138,7 +138,7 @@ impl PassThrough {
             for target in targets {
                 let on_behalf_of = target.trusts_proxy.then_some(client);
                 let connecting = async {
-                    let tls = self.tls.sides(uses_tls, &target, &self.upstream).await?;
+                    let tls = self.tls.sides(uses_tls, &target)?;
                     let node = self.upstream.dial(&target.addr, on_behalf_of, tls.node.as_ref()).await?;
                     io::Result::Ok(Connected { addr: target.addr.clone(), node, client_tls: tls.client })
                 };

@@ -24,7 +24,7 @@ pub(crate) struct NodeTls {
     /// See [`GENERATED_NAMES`].
     pub generated_names: Option<String>,
     /// See [`REQUIRES_CERTIFICATE`].
-    pub requires_certificate: Option<bool>,
+    pub requires_certificate: bool,
 }
 
 /// What a node last reported.
@@ -45,7 +45,7 @@ impl NodeTls {
     pub fn read(response: &Command) -> Self {
         Self {
             generated_names: response.ext.get(GENERATED_NAMES).map(str::to_owned),
-            requires_certificate: response.ext.bool(REQUIRES_CERTIFICATE),
+            requires_certificate: response.ext.bool(REQUIRES_CERTIFICATE) != Some(false),
         }
     }
 }

@@ -11,12 +11,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use platform::Platform;
 use tls::{Client, ClientAuth, ClientSettings, Mode, Server, ServerSettings, TlsError};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::config::Config;
-use crate::grpc_calls::PREFACE;
 use crate::grpc_nodes::GrpcTarget;
-use crate::upstream::Upstream;
 
 /// The TLS that the proxy speaks on each side of one connection.
 #[derive(Clone, Default)]
@@ -51,17 +48,9 @@ impl GrpcTls {
     }
 
     /// Fails if nobody would check a client certificate that the proxy or the node requires.
-    pub async fn sides(
-        &self,
-        client_uses_tls: bool,
-        target: &GrpcTarget,
-        upstream: &Upstream,
-    ) -> io::Result<TlsSides> {
+    pub fn sides(&self, client_uses_tls: bool, target: &GrpcTarget) -> io::Result<TlsSides> {
         if let Some(sides) = &self.configured {
-            if client_uses_tls
-                && !self.requires_certificate
-                && self.node_requires_certificate(target, upstream).await?
-            {
+            if client_uses_tls && !self.requires_certificate && target.tls.requires_certificate {
                 return Err(io::Error::other(
                     "this node requires client certificates, but the proxy does not; set \
                      tls.server.need.client.auth=require, or remove grpcTerminateTls",
@@ -72,7 +61,7 @@ impl GrpcTls {
         if !client_uses_tls {
             return Ok(TlsSides::default());
         }
-        if self.requires_certificate && !self.node_requires_certificate(target, upstream).await? {
+        if self.requires_certificate && !target.tls.requires_certificate {
             return Err(io::Error::other(
                 "the proxy requires client certificates, but this node does not; set grpcTerminateTls=true, or \
                  require them at the nodes too",
@@ -81,26 +70,6 @@ impl GrpcTls {
         let Some(names) = &target.tls.generated_names else { return Ok(TlsSides::default()) };
         let server = self.server_for(names).map_err(io::Error::other)?;
         Ok(TlsSides { client: Some(server), node: Some(Arc::clone(&self.anonymous)) })
-    }
-
-    /// Version 0.2.0 does not report this, so such a node is probed with an anonymous handshake.
-    async fn node_requires_certificate(&self, target: &GrpcTarget, upstream: &Upstream) -> io::Result<bool> {
-        if let Some(reported) = target.tls.requires_certificate {
-            return Ok(reported);
-        }
-        let probe = async {
-            let mut node = upstream.dial(&target.addr, None, Some(&self.anonymous)).await?;
-            // A node that admits the client answers with its settings. If the write fails, the read tells why.
-            let _ = node.writer.write_all(PREFACE).await.and(node.writer.flush().await);
-            node.reader.read_u8().await
-        };
-        match probe.await {
-            Ok(_) => Ok(false),
-            Err(error) if tls::is_certificate_required(&error) => Ok(true),
-            Err(error) => Err(io::Error::other(format!(
-                "cannot tell whether this node requires client certificates ({error}); upgrade it"
-            ))),
-        }
     }
 
     fn server_for(&self, names: &str) -> Result<Arc<Server>, TlsError> {
@@ -122,18 +91,17 @@ mod tests {
     use crate::config::tests::read;
     use crate::grpc_nodes::NodeTls;
 
-    #[tokio::test]
-    async fn terminating_tls_does_not_bypass_a_node_that_requires_certificates() {
+    #[test]
+    fn terminating_tls_does_not_bypass_a_node_that_requires_certificates() {
         let mut config = read("namesrvAddr=a:1\ngrpcTerminateTls=true").unwrap();
-        let tls = NodeTls { generated_names: None, requires_certificate: Some(true) };
+        let tls = NodeTls { generated_names: None, requires_certificate: true };
         let target = GrpcTarget { addr: "a:2".into(), trusts_proxy: false, tls };
-        let upstream = Upstream::new(&config, &Platform::os()).unwrap();
         for (client_auth, is_served) in
             [(ClientAuth::None, false), (ClientAuth::Optional, false), (ClientAuth::Require, true)]
         {
             config.tls.client_auth = client_auth;
             let tls = GrpcTls::new(&config, TlsSides::default(), &Platform::os()).unwrap();
-            assert_eq!(tls.sides(true, &target, &upstream).await.is_ok(), is_served, "{client_auth:?}");
+            assert_eq!(tls.sides(true, &target).is_ok(), is_served, "{client_auth:?}");
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::code::namesrv::{Kind, kind};
 use protocol::command::route::{LEADER_BROKER_ID, MISSING_GROUPS_FIELD};
-use protocol::{Command, JsonError, RequestCode as code, ResponseCode, json, names};
+use protocol::{Command, JsonError, RequestCode as code, ResponseCode, json};
 use remoting::{Connection, Handler, Responder};
 use serde_json::{Map, Value, json};
 use settings::{Endpoint, Standing};
@@ -107,23 +107,11 @@ async fn rewrite_route(directory: &Directory, body: &[u8], host: &str) -> Result
         .flatten()
         .map(|entry| name_of(entry).to_owned())
         .collect();
-    // Behind the proxy a second name serves no purpose, and it would duplicate every queue.
-    let is_second_name = |name: &str| {
-        names::first_name(name).is_some_and(|first| {
-            groups.iter().any(|group| group == first) && directory.port_of(first).is_some()
-        })
-    };
-    let unserved =
-        || groups.iter().find(|group| directory.port_of(group).is_none() && !is_second_name(group));
+    let unserved = || groups.iter().find(|group| directory.port_of(group).is_none());
     if directory.config.group_port_range.is_some() && unserved().is_some() {
         directory.refresh().await;
         if let Some(group) = unserved() {
             return Err(RelayError::NoPort(group.clone()));
-        }
-    }
-    for member in ["brokerDatas", "queueDatas"] {
-        if let Some(entries) = entries(&mut route, member) {
-            entries.retain(|entry| !is_second_name(name_of(entry)));
         }
     }
     for entry in entries(&mut route, "brokerDatas").into_iter().flatten() {

@@ -117,7 +117,7 @@ pub struct Leader {
     /// Whether a quorum confirmed the leader after the request arrived.
     #[serde(default)]
     pub linearizable: bool,
-    /// When and why the leader was elected. An older leader does not report it.
+    /// When and why the leader was elected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub election: Option<Election>,
 }
@@ -277,15 +277,12 @@ pub struct Status {
     pub removed: Option<String>,
     /// The state of each voter, as far as this node knows.
     pub members: Vec<Member>,
-    /// The group's second name, if this node holds it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub second_name: Option<String>,
     /// On a draining node, the milliseconds until no client needs it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drained_in_ms: Option<u64>,
     /// The current problems, one sentence each.
     pub alarms: Vec<String>,
-    /// The same alarms with their kinds. An older build has none; see [`Status::all_findings`].
+    /// The same alarms with their kinds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
     /// The voters that it has failed to connect to for 2 s or longer.
@@ -303,16 +300,16 @@ pub struct Status {
     pub half_messages: u64,
     /// The store time of the oldest half message, in milliseconds since the epoch.
     pub oldest_half_message_ms: Option<u64>,
-    /// The number of timer and delayed messages that are not yet delivered. `None` from an older build.
-    pub pending_timers: Option<u64>,
-    /// The number of messages that are popped but not acknowledged. `None` from an older build.
-    pub leases: Option<u64>,
-    /// `fileReservedTime`. `None` from an older build.
-    pub retention_hours: Option<u64>,
+    /// The number of timer and delayed messages that are not yet delivered.
+    pub pending_timers: u64,
+    /// The number of messages that are popped but not acknowledged.
+    pub leases: u64,
+    /// `fileReservedTime`.
+    pub retention_hours: u64,
     /// Whether sends are rejected because the disk is full.
     pub disk_full: bool,
     /// Whether it is this node's disk that is full, and not that of a follower needed for the quorum.
-    pub own_disk_full: Option<bool>,
+    pub own_disk_full: bool,
     /// `brokerPermission`: 2 for write, 4 for read, 6 for both.
     pub broker_permission: Option<u32>,
     /// Consume queue and key index data that is not yet written to a file.
@@ -362,10 +359,8 @@ pub struct FeatureLevel {
     pub build: u16,
     /// The level that the group runs at, which all members support.
     pub group: u16,
-    /// Whether `trireme admin upgrade hold` is in force. `None` from a build that ignores such holds.
-    pub held: Option<bool>,
-    /// Whether this node's file sets `holdFeatureLevel`. `None` from a build that does not report it.
-    pub held_by_file: Option<bool>,
+    /// Whether `trireme admin upgrade hold` is in force.
+    pub held: bool,
 }
 
 /// A member as recorded in the log. An address is `None` until the log has it.
@@ -538,7 +533,7 @@ mod tests {
             r#"{"cluster":"C","group":"broker-a","node":"n0","version":"1","role":"leader","term":3,"leader":"n0","#,
             r#""ready":true,"groupId":"ab","fenced":false,"halted":"h","waitsFor":"w","fatal":"f","#,
             r#""checkpointError":"c","configurationDiffers":"d","#,
-            r#""featureLevel":{"build":2,"group":1,"held":true,"heldByFile":false},"#,
+            r#""featureLevel":{"build":2,"group":1,"held":true},"#,
             r#""membership":[{"id":"n0","raft":"h:1","remoting":"h:2","http":"h:3"}],"lastLogIndex":9,"#,
             r#""commitIndex":8,"appliedIndex":7,"purgedIndex":1,"#,
             r#""commitlog":{"min":1,"flushed":2,"committed":3,"appended":4},"flush":"SYNC_FLUSH","#,

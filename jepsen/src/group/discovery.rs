@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use harness::raw_client::RawClient;
 use protocol::route::ClusterInfo;
-use protocol::{Command, RequestCode, names};
+use protocol::{Command, RequestCode};
 
 use super::nodes::{NodeAddrs, Nodes};
 
@@ -43,10 +43,6 @@ pub async fn discover(
     group: Option<&str>,
 ) -> Result<DiscoveredGroup> {
     let mut groups = groups(client, namesrv).await?;
-    let known: Vec<_> = groups.keys().cloned().collect();
-    groups.retain(|name, _| {
-        names::first_name(name).is_none_or(|first| !known.iter().any(|known| known == first))
-    });
     let name = match group {
         Some(name) => name.to_owned(),
         None if groups.len() == 1 => groups.keys().next().cloned().unwrap_or_default(),

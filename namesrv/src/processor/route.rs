@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use protocol::Command;
 use protocol::code::response;
 use protocol::command::route::{
     BrokerMemberGroup, BrokerMemberGroupBody, GRPC_FIELD, GetBrokerMemberGroup, GrpcRoute,
 };
 use protocol::route::{BrokerData, ClusterInfo, QueueData, TopicRouteData};
-use protocol::{Command, names};
 
 use super::result::{HandlerResult, RequestError, read, success};
 use super::shared::Shared;
@@ -29,8 +29,7 @@ pub(super) fn by_topic(shared: &Shared, command: &Command) -> HandlerResult {
     };
     if shared.live.switches().order_message_enable {
         let conf = shared.kv.get(ORDER_TOPIC_CONFIG, topic);
-        let is_registered = |name: &str| route.broker_datas.iter().any(|broker| broker.broker_name == name);
-        route.order_topic_conf = conf.and_then(|conf| order_conf(&conf, is_registered));
+        route.order_topic_conf = conf.and_then(|conf| order_conf(&conf));
     }
     let response = success(command).with_body(route.to_bytes());
     Ok(match grpc {
@@ -67,15 +66,9 @@ fn route(table: &RouteTable, topic: &str) -> Option<TopicRouteData> {
 }
 
 /// Sanitizes an order config: the Go client panics on an empty item, and the Java client on one without a
-/// colon. Registered second names are appended whatever was stored, since clients send to every name in the
-/// list.
-fn order_conf(conf: &str, is_registered: impl Fn(&str) -> bool) -> Option<String> {
-    let items = conf.split(';').map(str::trim).filter_map(|item| item.split_once(':'));
-    let firsts: Vec<_> = items.filter(|(name, _)| names::first_name(name).is_none()).collect();
-    let seconds = firsts.iter().map(|(name, queues)| (names::second_name(name), queues));
-    let seconds =
-        seconds.filter(|(name, _)| is_registered(name)).map(|(name, queues)| format!("{name}:{queues}"));
-    let all: Vec<_> = firsts.iter().map(|(name, queues)| format!("{name}:{queues}")).chain(seconds).collect();
+/// colon.
+fn order_conf(conf: &str) -> Option<String> {
+    let all: Vec<_> = conf.split(';').map(str::trim).filter(|item| item.contains(':')).collect();
     (!all.is_empty()).then(|| all.join(";"))
 }
 
@@ -133,9 +126,7 @@ mod tests {
             ("nonsense", None),
             ("", None),
         ] {
-            assert_eq!(order_conf(conf, |_| false).as_deref(), expected, "{conf:?}");
+            assert_eq!(order_conf(conf).as_deref(), expected, "{conf:?}");
         }
-        let is_registered = |name: &str| name == "zz-b";
-        assert_eq!(order_conf("a:4;zz-a:4;b:1;zz-b:1", is_registered).unwrap(), "a:4;b:1;zz-b:1");
     }
 }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use protocol::command::route::RegisterBroker;
-use protocol::names;
 
 use super::types::{LEADER_ID, Registration};
 
@@ -93,8 +92,8 @@ impl KnownGroups {
         self.missing.remove(name);
         let has_room = self.clusters.len() < GROUPS_MAX || self.clusters.contains_key(name);
         let fits = has_room && name.len().max(cluster.len()) <= NAME_BYTES_MAX;
-        // RocketMQ's brokers and second names are not Raft groups.
-        let Some(id) = new.group_id.filter(|_| fits && names::first_name(name).is_none()) else {
+        // RocketMQ's brokers are not Raft groups.
+        let Some(id) = new.group_id.filter(|_| fits) else {
             return false;
         };
         let is_new = self.clusters.insert(name.clone(), cluster.clone()).is_none_or(|old| old != *cluster);

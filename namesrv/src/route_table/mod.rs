@@ -24,8 +24,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use protocol::perm;
 use protocol::route::DataVersion;
-use protocol::{names, perm};
 
 use known::KnownGroups;
 pub(crate) use known::Owner;
@@ -254,18 +254,12 @@ impl RouteTable {
         }
         let is_acting_slave = registration.id != LEADER_ID && registration.acting_master == Some(true);
         let is_wiped = self.is_wiped(name);
-        let second = names::second_name(name);
-        let has_second = self.groups.contains_key(&second);
         for (topic, queues) in &registration.topics {
             let mut queues = *queues;
             if is_acting_slave || is_wiped {
                 queues.perm &= !perm::WRITE;
             }
             let names = self.topics.entry(topic.clone()).or_default();
-            // Add the second name right away: a client that looks up a new topic caches the route for 30 s.
-            if has_second && queues.perm & perm::WRITE != 0 {
-                names.entry(second.clone()).or_insert(Queues { perm: perm::WRITE, ..queues });
-            }
             match names.entry(name.clone()) {
                 Entry::Vacant(entry) => {
                     entry.insert(queues);
@@ -349,26 +343,9 @@ impl RouteTable {
     }
 
     /// Returns a topic's groups and their queues, or `None` if no group serves it.
-    ///
-    /// Second names appear only if every writable group has one. A producer's queue list is thus doubled as a
-    /// whole or not at all, and each key stays on its queue. A group with a `groupAddress` counts as having
-    /// no second name.
     pub fn route(&self, topic: &str) -> Option<Vec<(&Group, Queues)>> {
         let queues = self.topics.get(topic)?;
-        let first_of = |name| names::first_name(name).filter(|first| queues.contains_key(*first));
-        let is_direct = |name: &str| self.group_of(name).address.is_none();
-        let is_doubled = queues.iter().all(|(name, group_queues)| {
-            first_of(name).is_some()
-                || group_queues.perm & perm::WRITE == 0
-                || (is_direct(name) && queues.contains_key(&names::second_name(name)))
-        });
-        // A RocketMQ broker could have a name that looks like a second name. Real second names are never
-        // readable.
-        let visible = queues.iter().filter(|&(name, group_queues)| {
-            first_of(name).is_none_or(|first| is_doubled && is_direct(first))
-                || group_queues.perm & perm::READ != 0
-        });
-        Some(visible.map(|(name, queues)| (self.group_of(name), *queues)).collect())
+        Some(queues.iter().map(|(name, queues)| (self.group_of(name), *queues)).collect())
     }
 
     fn group_of(&self, name: &str) -> &Group {
@@ -416,28 +393,21 @@ impl RouteTable {
         if self.groups.contains_key(group) {
             self.wiped.insert(group.to_owned());
         }
-        self.change_perm(&names::second_name(group), |perm| perm & !perm::WRITE);
         self.change_perm(group, |perm| perm & !perm::WRITE)
     }
 
-    /// Returns whether write permission is wiped for the group that has this first or second name.
+    /// Returns whether write permission is wiped for the group.
     pub fn is_wiped(&self, name: &str) -> bool {
-        let is_wiped = |name: &str| self.wiped.contains(name);
-        is_wiped(name) || names::first_name(name).is_some_and(is_wiped)
+        self.wiped.contains(name)
     }
 
     /// Makes a group's queues readable and writable, and returns its number of topics.
     pub fn add_write_perm(&mut self, group: &str) -> usize {
         self.wiped.remove(group);
-        let second =
-            if names::first_name(group).is_none() { names::second_name(group) } else { group.to_owned() };
-        for name in [group, &second] {
-            if let Some(group) = self.groups.get_mut(name) {
-                (group.is_in_step, group.has_added_perm) = (false, true);
-            }
+        if let Some(group) = self.groups.get_mut(group) {
+            (group.is_in_step, group.has_added_perm) = (false, true);
         }
-        let count = self.change_perm(&second, |_| perm::WRITE);
-        if second == group { count } else { self.change_perm(group, |_| perm::READ_WRITE) }
+        self.change_perm(group, |_| perm::READ_WRITE)
     }
 
     /// Records that someone other than its leader has changed a group's topics.

@@ -335,27 +335,6 @@ fn adding_write_permission_does_not_override_a_trireme_leader() {
         fixture.register(read_only());
         assert_eq!(fixture.perm("t1"), Some(expected), "in term {term}");
     }
-    let mut fixture = Fixture::default();
-    let second = || Registration {
-        group: "zz-g".into(),
-        ..with_topics(broker(0, 2, version(1, 1)), &[("t1", 0), ("t2", 0)])
-    };
-    fixture.register(second());
-    fixture.0.add_write_perm("g");
-    fixture.register(second());
-    assert_eq!(fixture.0.topics["t1"]["zz-g"].perm, 0);
-}
-
-#[test]
-fn a_route_has_the_second_names_of_all_its_groups_or_of_none() {
-    let mut fixture = Fixture::default();
-    for (node, group, perm, names) in
-        [(1, "g", READ_WRITE, 1), (2, "zz-g", WRITE, 2), (3, "h", READ_WRITE, 2), (4, "zz-h", WRITE, 4)]
-    {
-        let registration = Registration { group: group.into(), ..broker(0, node, version(1, 1)) };
-        fixture.register(with_topics(registration, &[("t1", perm), ("t2", perm)]));
-        assert_eq!(fixture.0.route("t1").unwrap().len(), names, "with {group}");
-    }
 }
 
 fn behind(address: &str, registration: Registration) -> Registration {
@@ -403,47 +382,6 @@ fn the_newest_drain_wins_the_route() {
         fixture.0.register(draining, false, NOW + Duration::from_secs(seconds)).unwrap();
     }
     assert_eq!(fixture.0.route("t1").unwrap()[0].0.routed_address(), Some("lb:3"));
-}
-
-#[test]
-fn a_group_address_hides_the_second_names_of_a_route() {
-    let mut fixture = Fixture::default();
-    for (node, group, perm) in
-        [(1, "g", READ_WRITE), (2, "zz-g", WRITE), (3, "h", READ_WRITE), (4, "zz-h", WRITE)]
-    {
-        let registration = Registration { group: group.into(), ..broker(0, node, version(1, 1)) };
-        fixture.register(with_topics(registration, &[("t1", perm), ("t2", perm)]));
-    }
-    fixture.register(behind("lb:1", broker(0, 1, version(1, 1))));
-    let names: Vec<_> = fixture.0.route("t1").unwrap().iter().map(|(group, _)| group.name.clone()).collect();
-    assert_eq!(names, ["g", "h"]);
-    fixture.register(broker(0, 1, version(1, 1)));
-    assert_eq!(fixture.0.route("t1").unwrap().len(), 4);
-}
-
-/// The second name is write-only, and wiping write permission applies to both names.
-#[test]
-fn both_names_of_a_group_are_wiped_together() {
-    let mut fixture = Fixture::default();
-    fixture.register(with_topics(broker(0, 1, version(1, 1)), &[("t1", READ_WRITE), ("t2", READ_WRITE)]));
-    let second = Registration { group: "zz-g".into(), ..broker(0, 2, version(1, 1)) };
-    fixture.register(with_topics(second, &[("t1", WRITE), ("t2", WRITE)]));
-    let perm = |fixture: &Fixture| {
-        fixture.0.route("t1").unwrap().iter().map(|(_, queues)| queues.perm).collect::<Vec<_>>()
-    };
-    assert_eq!(perm(&fixture), [READ_WRITE, WRITE]);
-    assert_eq!(fixture.0.wipe_write_perm("g"), 2);
-    assert_eq!(perm(&fixture), [READ, 0]);
-    let second = Registration { group: "zz-g".into(), ..broker(0, 2, version(1, 2)) };
-    fixture.register(with_topics(second, &[("t1", WRITE), ("t2", WRITE)]));
-    assert_eq!(perm(&fixture), [READ, 0]);
-    assert_eq!(fixture.0.add_write_perm("g"), 2);
-    assert_eq!(perm(&fixture), [READ_WRITE, WRITE]);
-    assert_eq!(fixture.0.add_write_perm("zz-g"), 2);
-    assert_eq!(perm(&fixture), [READ_WRITE, WRITE], "a second name is never readable");
-    // A new topic has both names at once.
-    fixture.register(with_topics(broker(0, 1, version(1, 3)), &[("t1", READ_WRITE), ("new", READ_WRITE)]));
-    assert_eq!(fixture.0.route("new").unwrap().len(), 2);
 }
 
 /// A second cluster cannot take over the first one's broker name.
@@ -529,7 +467,7 @@ fn a_second_group_gets_a_name_only_after_the_first_has_left() {
     assert_eq!(table.register(follower).rival.as_deref(), Some("h:30"));
     table.close(10);
     table.register_err(rival.clone());
-    assert!(table.register(broker(0, 40, version(4, 1))).leader_change.is_some(), "an older build has no id");
+    assert!(table.register(broker(0, 40, version(4, 1))).leader_change.is_some(), "RocketMQ has no id");
     table.close(40);
     table.close(20);
     table.register_err(rival.clone()); // the first group may only be restarting

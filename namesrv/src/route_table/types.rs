@@ -49,7 +49,7 @@ pub(crate) struct Registration {
     pub cluster: String,
     /// `brokerName`.
     pub group: String,
-    /// The id of its Raft group. `None` from RocketMQ, older builds, and nodes with an empty store.
+    /// The id of its Raft group. `None` from RocketMQ, and from nodes with an empty store.
     pub group_id: Option<u128>,
     /// Whether that group enforces access control.
     pub enforces_access: bool,
@@ -253,7 +253,7 @@ impl Group {
         let is_stranger = |member: &Member| {
             member.peer_addrs.as_ref().is_some_and(|addrs| addrs.split(';').all(|addr| addr != new.addr))
         };
-        // The leader of an older build has no id, so only the members can tell whether it is theirs.
+        // A DLedger leader has no id, so only the members can tell whether it is theirs.
         let is_rival = match new.group_id {
             Some(_) => owners().all(|member| member.group_id != new.group_id),
             None => new.id == LEADER_ID && new.version.state_version > 0 && owners().all(is_stranger),

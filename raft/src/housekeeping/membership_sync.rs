@@ -16,7 +16,7 @@ use tracing::{debug, info, warn};
 use crate::housekeeping::lost_log::LostLogs;
 use crate::housekeeping::member_changes::MemberChanges;
 use crate::membership::identity::DirectoryState;
-use crate::membership::level::{FeatureLevel, GroupChange, MEMBERS_HAVE_ADDRESSES};
+use crate::membership::level::{self, FeatureLevel, GroupChange};
 use crate::membership::member::Member;
 use crate::network::Network;
 use crate::state::state_machine::RaftHandle;
@@ -36,8 +36,6 @@ pub(crate) struct MembershipSync {
     pub(crate) own_member: Member,
     /// The initial membership, from `dLegerPeers`.
     pub(crate) configured: BTreeMap<NodeId, String>,
-    /// Whether this node's configuration holds the feature level.
-    pub(crate) hold_level: bool,
     pub(crate) network: Arc<Network>,
     pub(crate) raft: RaftHandle,
     pub(crate) changes: MemberChanges,
@@ -53,10 +51,10 @@ impl MembershipSync {
         loop {
             // Also check when this node becomes the leader, and when a peer reports a new level, so that a
             // new group starts at the highest level that it supports.
-            let was_ready = self.views.borrow().is_ready();
+            let had_lease = self.views.borrow().has_lease();
             tokio::select! {
                 biased;
-                Ok(_) = self.views.wait_for(|view| view.is_ready() && !was_ready) => {}
+                Ok(_) = self.views.wait_for(|view| view.has_lease() && !had_lease) => {}
                 () = self.network.peer_level_changed.notified() => {}
                 () = sleep(POLL_INTERVAL) => {}
             }
@@ -69,12 +67,14 @@ impl MembershipSync {
             } else {
                 self.warnings.set_configuration(None);
             }
-            let (ready, term) = {
+            let (has_lease, is_ready, term) = {
                 let view = self.views.borrow();
-                (view.is_ready(), view.term)
+                (view.has_lease(), view.is_ready(), view.term)
             };
-            if ready {
+            if has_lease {
                 self.raise_level(&membership, term).await;
+            }
+            if is_ready {
                 self.publish_addresses().await;
                 self.probe_lost_logs(&mut lost_logs).await;
             }
@@ -111,23 +111,18 @@ impl MembershipSync {
     }
 
     async fn raise_level(&self, membership: &Membership, term: u64) {
-        let supported = self.network.common_level(membership.nodes().map(|(id, _)| *id));
-        let current = self.level.group();
-        // A ready leader has applied all entries of earlier terms, and so knows of any hold among them. Do not
+        let common = self.network.common_level(membership.nodes().map(|(id, _)| *id));
+        // A leader with a lease has applied all entries of earlier terms, and so knows of any hold among them. Do not
         // await between this check and the write: a hold applied in between would be overtaken.
-        if supported <= current || self.hold_level || self.level.is_held() {
+        let (current, target) = (self.level.group(), level::target(common, self.level.is_held()));
+        if target <= current {
             return;
         }
-        let change = match codec::encode(&GroupChange::RaiseLevel(supported)) {
+        let change = match codec::encode(&GroupChange::RaiseLevel(target)) {
             Ok(change) => Bytes::from(change),
             Err(error) => return warn!(%error, "failed to raise the feature level"),
         };
-        info!(
-            node = node_name(self.node),
-            from = current,
-            to = supported,
-            "raising the group's feature level, which every member supports"
-        );
+        info!(node = node_name(self.node), from = current, to = target, "raising the group's feature level");
         // The entry is valid only in the term in which we checked the members.
         let leader = CommittedLeaderId::new(term);
         let written = self.raft.write(Proposed::Group(change)).with_leader(leader).await;
@@ -158,7 +153,7 @@ impl MembershipSync {
         // An address written from a stale membership would bring back a member that was just removed.
         let Some((_turn, membership)) = self.changes.try_turn() else { return };
         // Any change of the membership also ends joint consensus, which is for the change of members to do.
-        if self.level.group() < MEMBERS_HAVE_ADDRESSES || membership.get_joint_config().len() > 1 {
+        if membership.get_joint_config().len() > 1 {
             return;
         }
         let changed: BTreeMap<NodeId, Member> = membership

@@ -9,7 +9,7 @@ use platform::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::network::{Network, Peer, PeerError};
+use crate::network::{Network, Peer};
 use crate::view::{PeerHealth, View};
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -18,12 +18,6 @@ const INTERVAL_BEHIND: Duration = Duration::from_millis(100);
 /// For the leader, and for a peer that does not respond.
 const INTERVAL_LEADER: Duration = Duration::from_millis(400);
 const INTERVAL: Duration = Duration::from_secs(1);
-
-/// Builds below this feature level do not support the `Health` request.
-const HEALTH_SINCE: u16 = 9;
-/// A peer without the `Health` request counts as caught up while its log is missing at most this many
-/// committed entries.
-const OLD_BUILD_LAG_MAX: u64 = 1_000;
 
 /// Polls all peers, including those added later, until the node stops.
 pub(crate) async fn run(network: Arc<Network>, mut views: watch::Receiver<View>) {
@@ -79,7 +73,7 @@ pub(crate) async fn poll(
     views: &watch::Receiver<View>,
 ) -> Option<PeerHealth> {
     let requested_at = network.clocks().now();
-    let (health, commit_index) = fetch_health(network, peer, views).await.ok().unzip();
+    let (health, commit_index) = network.request_health(peer.id, POLL_TIMEOUT).await.ok().unzip();
     if let Some(commit_index) = commit_index.flatten() {
         network.catch_up().add_target(requested_at, commit_index);
         if !views.borrow().is_caught_up() {
@@ -91,31 +85,4 @@ pub(crate) async fn poll(
     }
     peer.health.lock().clone_from(&health);
     health
-}
-
-/// Fetches the peer's health and, if it is the leader, an index at or above its commit index.
-async fn fetch_health(
-    network: &Network,
-    peer: &Peer,
-    views: &watch::Receiver<View>,
-) -> Result<(PeerHealth, Option<u64>), PeerError> {
-    if peer.feature_level() >= HEALTH_SINCE {
-        return network.request_health(peer.id, POLL_TIMEOUT).await;
-    }
-    let known_commit_index = views.borrow().known_commit_index;
-    let report = network.request_report(peer.id, POLL_TIMEOUT).await?;
-    // The level is unknown before the first handshake.
-    if peer.feature_level() >= HEALTH_SINCE {
-        return network.request_health(peer.id, POLL_TIMEOUT).await;
-    }
-    let unfit = match network.check_may_lead(peer.id, POLL_TIMEOUT).await {
-        Ok(()) => None,
-        Err(PeerError::UnexpectedResponse(rejection)) => Some(rejection.to_string()),
-        Err(error) => return Err(error),
-    };
-    let last_index = report.last.map_or(0, |last| last.log_index);
-    let is_caught_up = last_index.saturating_add(OLD_BUILD_LAG_MAX) >= known_commit_index;
-    let view = views.borrow();
-    let is_leader = (view.leader, view.term) == (Some(peer.id), report.term) && report.last.is_some();
-    Ok((PeerHealth { is_caught_up, unfit }, is_leader.then_some(last_index)))
 }

@@ -90,7 +90,7 @@ struct Identity {
     directory_state: DirectoryState,
     /// Inode and creation time of the identity file, if the file system reports them. They differ in a copy.
     file_id: Option<(u64, u128)>,
-    /// The highest feature level that this node has applied, or 1 while that is below [`Self::SINCE`]. Every
+    /// The highest feature level that this node has applied. Every
     /// build reads the identity before it recovers the log, so one that is too old stops before it writes.
     feature_level: u16,
 }
@@ -103,12 +103,6 @@ impl Record for Identity {
     const OLDEST: u16 = 1;
     const SINCE: u16 = 9;
     const BYTES_MAX: usize = VALUE_BYTES_MAX;
-
-    fn encode_old(&self, _level: u16) -> Result<(u16, Vec<u8>), CodecError> {
-        let old =
-            (&self.group, self.node, self.group_id, self.incarnation, self.directory_state, self.file_id);
-        Ok((1, codec::encode_body(Self::NAME, &old, Self::BYTES_MAX)?))
-    }
 
     fn decode_old(_version: u16, body: &[u8]) -> Result<Self, CodecError> {
         let (group, node, group_id, incarnation, directory_state, file_id) =
@@ -174,9 +168,9 @@ impl Record for PeerRecords {
 }
 
 impl Slot<Identity> {
-    /// Writes and flushes the identity, in a version that every build of its feature level can read.
+    /// Writes and flushes the identity.
     fn write_identity(&mut self, identity: Identity) -> io::Result<()> {
-        self.file.write(&codec::encode_at(&identity, identity.feature_level)?, true)?;
+        self.file.write(&codec::encode(&identity)?, true)?;
         self.value = Some(identity);
         Ok(())
     }
@@ -309,9 +303,7 @@ impl Files {
 
     /// Raises the group's feature level, after durably closing this directory to builds that lack it.
     pub(crate) fn raise_level(&self, level: u16) -> io::Result<()> {
-        if level >= Identity::SINCE {
-            self.update_identity(|identity| identity.feature_level = identity.feature_level.max(level))?;
-        }
+        self.update_identity(|identity| identity.feature_level = identity.feature_level.max(level))?;
         self.level.raise(level);
         Ok(())
     }
@@ -593,10 +585,6 @@ mod tests {
             feature_level,
         };
         golden(&[identity(9)], &[(1, &[identity(1)])]);
-        assert_eq!(
-            codec::encode_at(&identity(1), 8).unwrap(),
-            include_bytes!("../../testdata/identity-v1.bin")
-        );
         let record =
             PeerRecord { incarnation, last_acknowledged: Some(LogPoint { term: 3, log_index: 700 }) };
         golden(&[PeerRecords(BTreeMap::from([(1, record), (3, PeerRecord::default())]))], &[]);

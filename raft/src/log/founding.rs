@@ -88,8 +88,7 @@ fn append_members(
     let membership = membership.map_err(|error| StartError::Raft(error.to_string()))?;
     let log_index = log.reader().last().unwrap_or(last).log_index + 1;
     let id = log_id(LogPoint { term, log_index });
-    // The entry has no addresses, so it can use the encoding of the first feature level.
-    let entry = Entry::new(id, Payload::Membership(membership)).into_pending(1);
+    let entry = Entry::new(id, Payload::Membership(membership)).into_pending();
     let append = || {
         // Closing the log reports a failed flush.
         log.append(vec![entry], Box::new(drop)).map_err(io::Error::other)?;

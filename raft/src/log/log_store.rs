@@ -264,8 +264,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let level = self.files.level().group();
-        let entries = entries.into_iter().map(|entry| entry.into_pending(level)).collect();
+        let entries = entries.into_iter().map(Entry::into_pending).collect();
         let done = Box::new(move |outcome| callback.io_completed(outcome));
         self.files.with_log(|log| log.append(entries, done).map(drop).map_err(io::Error::other))
     }

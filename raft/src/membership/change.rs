@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::membership::roster::{PeerAddress, PendingChange, ROSTER_SINCE, Roster, Stage};
+use crate::membership::roster::{PeerAddress, PendingChange, Roster, Stage};
 use crate::{NodeId, node_name, node_names};
 
 /// A single voter cannot be refilled, so it handles its disk differently from a member of a group.
@@ -95,9 +95,6 @@ pub struct ChangePlan {
 /// Why a [`MemberChange`] is refused. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The group's feature level is too low.
-    #[error("changing members needs feature level {ROSTER_SINCE}, but the group is at level {0}")]
-    Level(u16),
     /// The leader is configured as a group of one.
     #[error(
         "this node is configured as a group of one; list the new nodes in its dLegerPeers and restart it first"

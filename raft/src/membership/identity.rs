@@ -56,8 +56,7 @@ pub(crate) struct Incarnation {
     /// handshake.
     ///
     /// A disk that is rolled back to a point between two starts repeats the second start's count, but draws a
-    /// different nonce. Older builds kept the count in the lower half, so they too see each start as greater
-    /// than the last.
+    /// different nonce. A stored value may have the count in the lower half.
     pub(crate) starts: u64,
     /// A random id, generated when the directory is first used.
     pub(crate) directory: u128,
@@ -244,9 +243,8 @@ mod tests {
         assert_eq!(record.check(&damaged), Ok(()), "it knows that it may have lost a start");
     }
 
-    /// During a rolling upgrade, older builds compare the `directory` and `starts` fields as plain numbers.
     #[test]
-    fn incarnations_stay_ordered_for_builds_without_a_start_nonce() {
+    fn incarnations_stay_ordered_after_a_stored_count_without_a_nonce() {
         let before = claim(1, 4, None);
         let mut upgraded = before;
         upgraded.incarnation.start(false, 0);

@@ -1,17 +1,16 @@
 //! The group's feature level, which determines the formats that members may write. The leader raises it once
 //! every member supports a higher one, unless it is held.
+//!
+//! A new group starts at level 1, and an old store may be at any level. Below [`LEVEL_MIN`], a node replicates and
+//! votes but serves nobody, and a leader writes nothing but the raise.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 
 use serde::{Deserialize, Serialize};
-use store::codec::{self, Record};
-use tokio::sync::Notify;
+use store::codec::{self, LEVEL_MIN, Record};
 
 use crate::membership::roster::Roster;
-
-/// The level from which the membership in the log includes names and addresses.
-pub(crate) const MEMBERS_HAVE_ADDRESSES: u16 = 2;
 
 /// The group's feature level as of this node's last applied entry.
 #[derive(Clone, Debug)]
@@ -21,17 +20,12 @@ pub(crate) struct FeatureLevel(Arc<LevelState>);
 struct LevelState {
     level: AtomicU16,
     is_held: AtomicBool,
-    raised: Notify,
 }
 
 impl Default for FeatureLevel {
     /// Every group starts at level 1.
     fn default() -> Self {
-        Self(Arc::new(LevelState {
-            level: AtomicU16::new(1),
-            is_held: AtomicBool::new(false),
-            raised: Notify::new(),
-        }))
+        Self(Arc::new(LevelState { level: AtomicU16::new(1), is_held: AtomicBool::new(false) }))
     }
 }
 
@@ -52,19 +46,14 @@ impl FeatureLevel {
     /// Raises the level. It never decreases.
     pub(crate) fn raise(&self, level: u16) {
         self.0.level.fetch_max(level, Ordering::Relaxed);
-        self.0.raised.notify_waiters();
     }
+}
 
-    /// Waits until the group has reached `level`.
-    pub(crate) async fn reached(&self, level: u16) {
-        loop {
-            let raised = self.0.raised.notified();
-            if self.group() >= level {
-                return;
-            }
-            raised.await;
-        }
-    }
+/// The level at which a leader should have its group. `common` is the highest that all members are known to support.
+///
+/// Neither a hold nor an absent member keeps a group below [`LEVEL_MIN`], because older builds are refused anyway.
+pub(crate) fn target(common: u16, is_held: bool) -> u16 {
+    if is_held { LEVEL_MIN } else { common.max(LEVEL_MIN) }
 }
 
 /// A change to the group's own state, stored in a dedicated kind of entry.

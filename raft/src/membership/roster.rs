@@ -16,9 +16,6 @@ use crate::cause::Cause;
 use crate::membership::identity::GroupId;
 use crate::{NodeId, node_name};
 
-/// The feature level from which a group can change its members.
-pub(crate) const ROSTER_SINCE: u16 = 9;
-
 /// The group's members. It is empty until they are changed for the first time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {

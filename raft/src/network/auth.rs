@@ -56,8 +56,8 @@ impl Record for AuthResponse {
     const BYTES_MAX: usize = 128;
 }
 
-/// The secret and, over TLS, the channel key that only the two ends of the connection know.
-pub(super) type Credentials<'a> = (&'a PeerSecret, Option<&'a ChannelKey>);
+/// The secret, and the channel key that only the two ends of the connection know.
+pub(super) type Credentials<'a> = (&'a PeerSecret, &'a ChannelKey);
 
 /// The side that computes a MAC.
 #[derive(Clone, Copy)]
@@ -73,7 +73,7 @@ fn mac((secret, channel): Credentials<'_>, side: Side, challenge: &Challenge, no
     mac.update(&challenge.to.to_be_bytes());
     mac.update(&challenge.nonce);
     mac.update(nonce);
-    mac.update(channel.map_or(&[], |channel| channel));
+    mac.update(channel);
     mac
 }
 
@@ -183,8 +183,8 @@ mod tests {
 
     /// Runs the exchange, and returns the result on each side.
     async fn authenticate(
-        caller: (&str, Option<ChannelKey>),
-        listener: (&str, Option<ChannelKey>),
+        caller: (&str, ChannelKey),
+        listener: (&str, ChannelKey),
         to: NodeId,
     ) -> (Result<(), AuthError>, Result<NodeId, AuthError>) {
         let platform = Platform::os();
@@ -194,7 +194,7 @@ mod tests {
         let (mut one_reader, mut other_reader) =
             (FrameReader::new(Box::new(one_reads)), FrameReader::new(Box::new(other_reads)));
         let secrets = (PeerSecret::new(caller.0), PeerSecret::new(listener.0));
-        let (caller, listener) = ((&secrets.0, caller.1.as_ref()), (&secrets.1, listener.1.as_ref()));
+        let (caller, listener) = ((&secrets.0, &caller.1), (&secrets.1, &listener.1));
         tokio::join!(
             async {
                 let result =
@@ -215,22 +215,22 @@ mod tests {
 
     #[tokio::test]
     async fn both_sides_must_know_the_secret() {
-        let (caller, listener) = authenticate((SECRET, None), (SECRET, None), 2).await;
+        let (caller, listener) = authenticate((SECRET, [1; 32]), (SECRET, [1; 32]), 2).await;
         caller.unwrap();
         assert_eq!(listener.unwrap(), 1);
-        let (caller, listener) = authenticate((SECRET, None), ("two banks of oars", None), 2).await;
+        let (caller, listener) = authenticate((SECRET, [1; 32]), ("two banks of oars", [1; 32]), 2).await;
         assert!(caller.unwrap_err().to_string().contains("does not know this node's peerSecret"));
         assert!(listener.is_err());
-        let (_, listener) = authenticate((SECRET, None), (SECRET, None), 3).await;
+        let (_, listener) = authenticate((SECRET, [1; 32]), (SECRET, [1; 32]), 3).await;
         assert!(listener.unwrap_err().to_string().contains("expected n2"));
     }
 
     /// A relay has a separate TLS connection to each node, so the channel keys differ.
     #[tokio::test]
     async fn a_man_in_the_middle_is_detected() {
-        let (caller, _) = authenticate((SECRET, Some([1; 32])), (SECRET, Some([1; 32])), 2).await;
+        let (caller, _) = authenticate((SECRET, [1; 32]), (SECRET, [1; 32]), 2).await;
         caller.unwrap();
-        let (caller, listener) = authenticate((SECRET, Some([1; 32])), (SECRET, Some([2; 32])), 2).await;
+        let (caller, listener) = authenticate((SECRET, [1; 32]), (SECRET, [2; 32]), 2).await;
         assert!(caller.is_err() && listener.is_err());
     }
 
@@ -239,7 +239,7 @@ mod tests {
         let secret = PeerSecret::new("three banks of oars");
         let challenge = Challenge { from: 1, to: 2, nonce: [7; 32] };
         let compute_mac = |challenge: &Challenge, side, nonce: Nonce| {
-            mac((&secret, None), side, challenge, &nonce).finalize().into_bytes()
+            mac((&secret, &[1; 32]), side, challenge, &nonce).finalize().into_bytes()
         };
         let expected = compute_mac(&challenge, Side::Caller, [8; 32]);
         assert_ne!(expected, compute_mac(&challenge, Side::Listener, [8; 32]), "reflected");

@@ -216,11 +216,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let peer = self.peer().map_err(unreachable_because)?;
-        let level = self.network.level.group();
         let tasks = &self.network.platform.tasks;
         tokio::select! {
             biased;
-            vote = snapshot::send(tasks, &peer, &vote, snapshot, level, option.soft_ttl()) => {
+            vote = snapshot::send(tasks, &peer, &vote, snapshot, option.soft_ttl()) => {
                 Ok(SnapshotResponse::new(self.network.sanitize_vote(self.target, vote?)))
             }
             closed = cancel => Err(closed.into()),

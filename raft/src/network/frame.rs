@@ -137,19 +137,6 @@ impl FrameReader {
         Self { source, buf: BytesMut::new() }
     }
 
-    /// Waits for the next header and returns whether it is of this kind, without consuming it.
-    pub(crate) async fn next_is(&mut self, kind: FrameKind) -> bool {
-        loop {
-            if let Some(header) = self.buf.first_chunk::<HEADER_BYTES>() {
-                return parse_header(*header).is_ok_and(|(found, ..)| found == kind);
-            }
-            self.buf.reserve(READ_BYTES_MIN);
-            if !self.source.read_buf(&mut self.buf).await.is_ok_and(|bytes| bytes > 0) {
-                return false;
-            }
-        }
-    }
-
     /// Reads the next frame, whose kind must be in `allowed`.
     pub(crate) async fn next(&mut self, allowed: &[FrameKind]) -> Result<Frame, FrameError> {
         loop {

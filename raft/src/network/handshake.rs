@@ -14,10 +14,10 @@ use tokio::time::timeout;
 use super::auth;
 use super::error::PeerError;
 use super::frame::{FrameKind, FrameReader, OutboundFrames};
-use super::messages::{Hello, Lane, PROTOCOL_VERSION};
+use super::messages::{Hello, Lane, Mismatch, PROTOCOL_VERSION};
 use super::peer::Peer;
 use super::state::{Alarm, Network};
-use super::tls::{AuthMode, Transport};
+use super::tls::Transport;
 use crate::log::files::Files;
 use crate::membership::fence::Fence;
 use crate::membership::identity::{Incarnation, PeerClaim, PeerRecord, Rollback};
@@ -198,7 +198,7 @@ impl Network {
     }
 
     async fn connect_at(&self, peer: &Peer, lane: Lane, addr: String) -> Result<Link, PeerError> {
-        let time_limit = CONNECT_TIMEOUT * self.transports(Some(peer)).len() as u32;
+        let time_limit = CONNECT_TIMEOUT * self.transports().len() as u32;
         timeout(time_limit, self.handshake(peer, lane, addr.clone()))
             .await
             .unwrap_or(Err(PeerError::ConnectTimeout(time_limit)))
@@ -225,6 +225,7 @@ impl Network {
         let name = node_name(peer.id);
         let text = match error {
             PeerError::Auth(reason) => format!("{name} at {addr}: {reason}"),
+            PeerError::Mismatch(reason @ Mismatch::OldBuild { .. }) => format!("{name} at {addr}: {reason}"),
             PeerError::Rejected(reason) => {
                 *peer.rejection.lock() = Some(reason.clone());
                 if self.is_expected_rejection(reason) {
@@ -245,13 +246,9 @@ impl Network {
     /// another on the wrong transport.
     pub(super) async fn dial(&self, to: NodeId, lane: Lane, addr: &str) -> Result<Dialed, PeerError> {
         let mut failure = None;
-        for transport in self.transports(self.peer(to).as_deref()) {
+        for &transport in self.transports() {
             let connection = self.platform.net.connect(addr).await?;
             match self.exchange_hellos(transport, self.hello(to, lane), addr, connection).await {
-                // Only a node that has a secret speaks TLS, so the two secrets differ.
-                Err(error @ PeerError::Auth(_)) if matches!(transport, Transport::Tls) => return Err(error),
-                // A wrong secret explains more than another transport's closed connection.
-                Err(error @ PeerError::Auth(_)) => failure = Some(error),
                 Err(error @ (PeerError::Tls(_) | PeerError::NoWelcome(_))) => {
                     failure = failure.or(Some(error));
                 }
@@ -269,11 +266,11 @@ impl Network {
         addr: &str,
         connection: Connection,
     ) -> Result<Dialed, PeerError> {
-        let (connection, auth) = self.secure_outbound(transport, connection).await?;
+        let (connection, channel) = self.secure_outbound(transport, connection).await?;
         let Connection { reader, mut writer, .. } = connection;
         let mut reader = FrameReader::new(reader);
-        if let (Some(secret), AuthMode::Secret(channel)) = (&self.secret, &auth) {
-            let (proof, ids) = ((secret, channel.as_ref()), (self.node, ours.to));
+        if let (Some(secret), Some(channel)) = (&self.secret, &channel) {
+            let (proof, ids) = ((secret, channel), (self.node, ours.to));
             auth::authenticate_as_caller(&self.platform, proof, ids, &mut reader, &mut *writer).await?;
         }
         let hello = Bytes::from(codec::encode(&ours)?);

@@ -11,7 +11,7 @@ use super::peer::Peer;
 use super::state::{Alarm, Network};
 use crate::cause::Cause;
 use crate::membership::identity::DirectoryState;
-use crate::membership::roster::{ROSTER_SINCE, Roster};
+use crate::membership::roster::Roster;
 use crate::{NodeId, node_name};
 
 impl Network {
@@ -97,11 +97,7 @@ impl Network {
             metrics.borrow_watched().membership_config.get_node(&peer.id).cloned()
         };
         let claimed = peer.member().or_else(in_log).map(|member| member.raft).unwrap_or_default();
-        self.level.group() >= ROSTER_SINCE
-            && !claimed.is_empty()
-            && claimed != addr
-            && peer.addr() != addr
-            && !is_active("twin-accepted")
+        !claimed.is_empty() && claimed != addr && peer.addr() != addr && !is_active("twin-accepted")
     }
 
     /// Waits until the process that sent `hello` is no longer a peer, so that its connections can be closed.

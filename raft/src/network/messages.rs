@@ -36,9 +36,9 @@ pub(crate) enum Lane {
     Snapshot,
     /// The application's calls.
     App,
-    /// The application's calls that must arrive in order. Builds that predate this lane close the connection.
+    /// The application's calls that must arrive in order.
     Ordered,
-    /// One roster; see [`super::roster_lane`]. Only from feature level 9 on.
+    /// One roster; see [`super::roster_lane`].
     Roster,
 }
 
@@ -94,6 +94,12 @@ pub(crate) enum Mismatch {
     GroupId { theirs: GroupId, ours: GroupId },
     #[error("its build supports feature level {build}, but the group is at level {group}: {} needs a newer build", node_name(*.node))]
     Level { build: u16, group: u16, node: NodeId },
+    #[error(
+        "{} runs a release before 0.3.0, which cannot share a group with this one. Upgrade the group to 0.3.0 first, or \
+         stop all nodes and start them on this version",
+        node_name(*.node)
+    )]
+    OldBuild { node: NodeId },
     #[error("the caller expected {}, but this is {}: correct the caller's dLegerPeers", node_name(*.expected), node_name(*.ours))]
     Node { expected: NodeId, ours: NodeId },
     #[error("the caller has the same id as this node, {}", node_name(*.0))]
@@ -124,6 +130,9 @@ impl Hello {
         }
         if self.from == ours.from {
             return Err(Mismatch::SameId(ours.from));
+        }
+        if self.feature_level < codec::LEVEL_MIN {
+            return Err(Mismatch::OldBuild { node: self.from });
         }
         for (one, other) in [(self, ours), (ours, self)] {
             if one.feature_level < other.group_level {
@@ -196,7 +205,7 @@ pub(crate) enum Request {
         vote: WireVote,
         last: Option<WireLogId>,
         /// The candidate has found the previous term's leader dead, and asks voters that agree to ignore its
-        /// lease. Older builds honor the lease regardless.
+        /// lease.
         leader_is_gone: bool,
     },
     /// Requests the peer's last entry, term, group, voters and its record of the caller. A fenced node needs
@@ -210,10 +219,8 @@ pub(crate) enum Request {
     /// Asks whether the peer would accept leadership. A transfer to a node that declines it costs an
     /// election.
     MayLead,
-    /// Asks whether the peer is the leader of this term. Older builds close the connection, which is
-    /// inconclusive.
+    /// Asks whether the peer is the leader of this term.
     IsLeader(u64),
-    /// Sent only to builds of feature level 9 and above.
     Health,
     /// Asks the leader to confirm that the caller is only a learner; see [`crate::membership::fence`].
     Admission,
@@ -535,13 +542,14 @@ mod tests {
             metadata: vec![1, 2, 3],
         };
         golden(std::slice::from_ref(&hello), &[]);
-        let old = Hello { from: 3, feature_level: 1, ..hello.clone() };
-        let ours = Hello { from: 2, group_level: 2, ..hello };
-        let message = old.check(&ours).unwrap_err().to_string();
+        let ours = Hello { from: 2, feature_level: 11, group_level: 11, ..hello.clone() };
+        let refusal =
+            |feature_level| Hello { from: 3, feature_level, ..hello.clone() }.check(&ours).unwrap_err();
         assert_eq!(
-            message,
-            "its build supports feature level 1, but the group is at level 2: n2 needs a newer build"
+            refusal(10).to_string(),
+            "its build supports feature level 10, but the group is at level 11: n2 needs a newer build"
         );
+        assert_eq!(refusal(9), Mismatch::OldBuild { node: 3 });
         let (vote, id) = (WireVote(3, 2, true), WireLogId(3, 700));
         golden(
             &[

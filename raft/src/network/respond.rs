@@ -188,7 +188,7 @@ impl Responder {
         let committed = self.raft.metrics().borrow_watched().local_committed;
         let (is_caught_up, is_leading) = {
             let view = self.monitor.views().borrow();
-            (view.is_caught_up(), view.is_current_leader())
+            (view.is_caught_up(), view.is_ready())
         };
         let commit_index = committed.filter(|_| is_leading).map(|id| id.index);
         Response::Health { is_caught_up, unfit: self.network.unfit_reason(), commit_index }

@@ -93,11 +93,8 @@ impl Server {
     ) -> Option<Option<NodeId>> {
         let network = &self.network;
         let Some(secret) = &network.secret else { return Some(None) };
-        // A node that uses TLS has a secret, so it must authenticate.
-        let may_skip_auth = network.secret_is_optional && channel.is_none();
-        if may_skip_auth && timeout(HELLO_TIMEOUT, reader.next_is(FrameKind::Hello)).await == Ok(true) {
-            return Some(None);
-        }
+        // Plaintext is accepted only with `peerSecretOptional`, from a node that has no secret yet.
+        let Some(channel) = channel else { return Some(None) };
         let authenticating = auth::authenticate_as_listener(
             &network.platform,
             (secret, channel),
@@ -172,7 +169,9 @@ impl Server {
             let text = format!("rejected {} from {}: {mismatch}", node_name(hello.from), from.ip());
             match mismatch {
                 // Raise alarms only for members, since an outsider could invent any number of ids.
-                Mismatch::GroupId { .. } if network.peer(hello.from).is_some() => {
+                Mismatch::GroupId { .. } | Mismatch::OldBuild { .. }
+                    if network.peer(hello.from).is_some() =>
+                {
                     network.raise_alarm(Alarm::Peer(hello.from), text);
                 }
                 _ => network.warn_throttled(text),

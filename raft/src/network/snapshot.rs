@@ -72,7 +72,6 @@ pub(super) async fn send(
     peer: &Peer,
     vote: &Vote,
     snapshot: Snapshot,
-    level: u16,
     time_limit: Duration,
 ) -> Result<Vote, RPCError<TypeConfig>> {
     let SnapshotData::Stored(checkpoint) = snapshot.snapshot else {
@@ -87,7 +86,7 @@ pub(super) async fn send(
         let header = ChunkHeader {
             vote: WireVote::from(vote),
             last: snapshot.meta.last_log_id.map(Into::into),
-            membership: StoredMembershipRecord::of(&snapshot.meta.last_membership, level),
+            membership: StoredMembershipRecord::of(&snapshot.meta.last_membership),
             offset,
             total_bytes,
             crc32c: crc32c::crc32c(&bytes),

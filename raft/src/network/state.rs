@@ -10,7 +10,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use platform::mutants::is_active;
 use platform::watch;
 use platform::{AlignedTimer, Platform, Spawner};
-use store::codec::{self, TLS_SINCE};
+use store::codec;
 use tokio::sync::Notify;
 use tracing::{error, info, warn};
 
@@ -175,7 +175,7 @@ impl Network {
         config: &NodeConfig,
         files: &Arc<Files>,
     ) -> Result<Arc<Self>, tls::TlsError> {
-        let uses_tls = config.peer_secret.is_some() && codec::feature_level() >= TLS_SINCE;
+        let uses_tls = config.peer_secret.is_some();
         let tls =
             uses_tls.then(|| tls::Peers::new(config.peer_certificates.clone(), Arc::clone(&platform.disk)));
         Ok(Arc::new(Self {

@@ -1,35 +1,20 @@
 //! TLS between nodes that share a secret, with no certificates to manage.
 //!
-//! Builds below [`TLS_SINCE`] support only plaintext. While the group may still contain one, a node accepts
-//! both transports, and falls back to the other one if a handshake fails. From that feature level on, it
-//! uses and accepts only TLS. With `peerSecretOptional`, which lets an operator roll out the secret one node
-//! at a time, nodes without the secret are accepted too.
-
-use std::sync::Arc;
+//! A node that has a secret uses and accepts only TLS. With `peerSecretOptional`, which lets an operator roll out the
+//! secret one node at a time, nodes without the secret are accepted too.
 
 use platform::Connection;
-use store::codec::TLS_SINCE;
 use tls::{ChannelKey, FIRST_BYTE, peek_first_byte};
 
 use super::error::PeerError;
-use super::peer::Peer;
 use super::state::Network;
 
 /// The transport for an outbound connection.
 #[derive(Clone, Copy)]
 pub(super) enum Transport {
     Tls,
-    /// For builds without TLS.
+    /// Without authentication, because one of the two nodes has no secret.
     Plain,
-    /// For nodes that do not have the secret yet.
-    Unauthenticated,
-}
-
-/// How the caller authenticates.
-pub(super) enum AuthMode {
-    /// With the secret, bound to this connection's channel key if it uses TLS.
-    Secret(Option<ChannelKey>),
-    Skip,
 }
 
 /// Why an inbound connection was dropped.
@@ -45,22 +30,15 @@ pub(super) enum AcceptError {
 
 impl Network {
     /// The transports that an outbound connection may use, the most likely one first.
-    pub(super) fn transports(&self, peer: Option<&Peer>) -> Vec<Transport> {
-        if self.tls.is_none() {
-            return vec![Transport::Plain];
+    pub(super) fn transports(&self) -> &'static [Transport] {
+        match self.tls {
+            None => &[Transport::Plain],
+            Some(_) if self.secret_is_optional => &[Transport::Tls, Transport::Plain],
+            Some(_) => &[Transport::Tls],
         }
-        let mut candidates = vec![Transport::Tls];
-        if self.level.group() < TLS_SINCE {
-            let is_old = peer.is_some_and(|peer| (1..TLS_SINCE).contains(&peer.feature_level()));
-            candidates.insert(usize::from(!is_old), Transport::Plain);
-        }
-        if self.secret_is_optional {
-            candidates.push(Transport::Unauthenticated);
-        }
-        candidates
     }
 
-    /// Sets up `transport` on an outbound connection, and returns how to authenticate on it.
+    /// Sets up `transport` on an outbound connection, and returns the channel key if it is TLS.
     ///
     /// # Errors
     /// If the TLS handshake fails.
@@ -68,13 +46,12 @@ impl Network {
         &self,
         transport: Transport,
         connection: Connection,
-    ) -> Result<(Connection, AuthMode), PeerError> {
+    ) -> Result<(Connection, Option<ChannelKey>), PeerError> {
         match (transport, &self.tls) {
-            (Transport::Plain, _) | (_, None) => Ok((connection, AuthMode::Secret(None))),
-            (Transport::Unauthenticated, _) => Ok((connection, AuthMode::Skip)),
+            (Transport::Plain, _) | (_, None) => Ok((connection, None)),
             (Transport::Tls, Some(tls)) => {
                 let (connection, key) = tls.connect(connection).await.map_err(PeerError::Tls)?;
-                Ok((connection, AuthMode::Secret(Some(key))))
+                Ok((connection, Some(key)))
             }
         }
     }
@@ -90,18 +67,9 @@ impl Network {
         let Some(tls) = &self.tls else { return Ok((connection, None)) };
         let (first, connection) = peek_first_byte(connection).await.map_err(|_| AcceptError::Silent)?;
         if first != FIRST_BYTE {
-            let may_be_old = self.level.group() < TLS_SINCE || self.secret_is_optional;
-            return if may_be_old { Ok((connection, None)) } else { Err(AcceptError::Plain) };
+            return if self.secret_is_optional { Ok((connection, None)) } else { Err(AcceptError::Plain) };
         }
         let (connection, key) = tls.accept(connection).await.map_err(AcceptError::Tls)?;
         Ok((connection, Some(key)))
-    }
-
-    /// Reopens all connections once every member supports TLS.
-    pub(crate) async fn upgrade_to_tls(self: Arc<Self>) {
-        if self.tls.is_some() && self.level.group() < TLS_SINCE {
-            self.level.reached(TLS_SINCE).await;
-            self.reconnect_all();
-        }
     }
 }

@@ -220,10 +220,7 @@ impl StateMachine {
         let (seal, write) = self.apply().checkpoint();
         self.since_checkpoint_bytes = 0;
         let feature_level = self.files.level().group();
-        let raft = RaftState {
-            membership: StoredMembershipRecord::of(&self.membership, feature_level),
-            feature_level,
-        };
+        let raft = RaftState { membership: StoredMembershipRecord::of(&self.membership), feature_level };
         Some(CapturedState { last, next_offset, seal, raft, roster: self.roster.clone(), write })
     }
 

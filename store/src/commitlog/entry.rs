@@ -8,7 +8,6 @@ use super::layout::{
     CHECKED_AT, CRC_AT, ENTRY_HEADER_BYTES, EntryError, EntryHeader, EntryKind, FLAG_EFFECTS, PAYLOAD_AT,
     u32_at,
 };
-use crate::codec::{EFFECTS_SINCE, feature_level};
 
 /// An entry that has no position yet. `append` seals it, which assigns offsets to its units and computes its
 /// checksum.
@@ -120,9 +119,7 @@ impl StoredEntry {
         if self.header.kind != EntryKind::Units {
             return Ok((Bytes::new(), Bytes::new()));
         }
-        // Mixed-version tests emulate an older build, which ignores the flag and treats the whole payload as
-        // units.
-        if self.header.flags & FLAG_EFFECTS == 0 || feature_level() < EFFECTS_SINCE {
+        if self.header.flags & FLAG_EFFECTS == 0 {
             return Ok((self.payload(), Bytes::new()));
         }
         effects::split_list(self.payload())

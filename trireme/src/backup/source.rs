@@ -89,9 +89,6 @@ impl Source {
         };
         match response.status {
             200 => Ok(response.body),
-            404 => Err(SourceError::Refused(format!(
-                "{addr} does not serve backups; they need a node of release 0.2.0 or later"
-            ))),
             410 => Err(SourceError::Gone(reason())),
             500.. => Err(SourceError::NotReady(reason())),
             _ => Err(SourceError::Refused(reason())),

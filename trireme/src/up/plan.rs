@@ -322,11 +322,12 @@ impl Layout<'_> {
         if config.quorum.lacks_secret {
             base_conf.push_str(&conf::peer_secret(&dir.join(PEER_SECRET)));
         }
-        let mut listeners =
-            vec![("clients", self.bound(port)), ("VIP channel", self.bound(port - HTTP_PORT_OFFSET))];
-        let second = config.network.second_listen.into_iter().flatten();
-        listeners.extend(["second name", "second name, VIP channel"].into_iter().zip(second));
-        listeners.extend([("peers", raft), ("HTTP", self.bound(port + HTTP_PORT_OFFSET))]);
+        let listeners = vec![
+            ("clients", self.bound(port)),
+            ("VIP channel", self.bound(port - HTTP_PORT_OFFSET)),
+            ("peers", raft),
+            ("HTTP", self.bound(port + HTTP_PORT_OFFSET)),
+        ];
         let process = Process {
             command: command(self.exe, "broker", &conf),
             conf,
@@ -375,8 +376,6 @@ impl Layout<'_> {
 fn direct_mode_reason(config: &BrokerConfig, set: &[String]) -> Option<&'static str> {
     let mut keys = set.iter().filter_map(|pair| pair.split_once('=')).map(|(key, _)| key.trim());
     [
-        ("secondName=true", config.failover.second_name),
-        ("pullFromFollowers=true", config.failover.pull_from_followers),
         ("setting groupAddress", keys.any(|key| key == "groupAddress")),
         // The proxy's `groupPorts` cannot express such a name.
         ("a brokerName with ; or =", config.identity.broker_name.contains([';', '='])),
@@ -534,7 +533,8 @@ mod tests {
             (direct.nodes[2].registered.to_string(), direct.group_address),
             ("mq:30931".to_owned(), None)
         );
-        for (option, cause) in [("--direct", "--direct"), ("--set=secondName=true", "secondName=true")] {
+        for (option, cause) in [("--direct", "--direct"), ("--set=groupAddress=lb:1", "setting groupAddress")]
+        {
             let error = plan(&["--advertise", "mq:1", option], 3).unwrap_err().to_string();
             assert!(error.contains(&format!("cannot have a port with {cause},")), "{error}");
         }
@@ -576,7 +576,7 @@ mod tests {
 
     #[test]
     fn the_nodes_route_clients_to_the_proxy_and_trust_it() {
-        let (plan, _) = plan(&["--set", "brokerName=orders", "--set", "secondName=false"], 3).unwrap();
+        let (plan, _) = plan(&["--set", "brokerName=orders"], 3).unwrap();
         for node in &plan.nodes {
             let text = &node.process.conf_text;
             assert!(text.contains("groupAddress = 127.0.0.1:30901\ntrustedProxies = 127.0.0.1\n"), "{text}");
@@ -586,7 +586,7 @@ mod tests {
 
     #[test]
     fn settings_that_need_direct_access_disable_the_proxy_with_a_note() {
-        for set in ["secondName=true", "pullFromFollowers=true", "groupAddress=lb:10911", "brokerName=a;b"] {
+        for set in ["groupAddress=lb:10911", "brokerName=a;b"] {
             for (args, notes) in [(&["--set", set][..], 1), (&["--set", set, "--direct"], 0)] {
                 let (plan, notices) = plan(args, 3).unwrap();
                 let text = &plan.nodes[0].process.conf_text;

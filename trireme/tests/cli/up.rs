@@ -236,18 +236,9 @@ async fn the_proxy_requires_tls_and_a_client_certificate_if_the_nodes_do() {
 }
 
 #[tokio::test]
-#[ignore = "needs release 0.1.0"]
-async fn a_directory_of_release_0_1_continues_behind_the_proxy() {
-    assert_continues(&harness::binary::released_0_1().unwrap()).await;
-}
-
-#[tokio::test]
 #[ignore = "needs the last release"]
 async fn a_directory_of_the_last_release_continues() {
-    assert_continues(&harness::binary::released().unwrap()).await;
-}
-
-async fn assert_continues(released: &Path) {
+    let released = &harness::binary::released().unwrap();
     let dir = Arc::new(tempfile::tempdir().unwrap());
     let old = Group::start_with(released, &dir, &[]);
     create_topic(&old).await;

@@ -38,7 +38,6 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("crates/proxy", &["platform", "protocol", "remoting", "settings", "tls", "web"]),
     ("client", &["platform", "protocol", "remoting", "tls"]),
-    ("client/alias", &["protocol", "trireme_client"]),
     ("crates/admin", &["client", "platform", "protocol", "settings", "web"]),
     ("crates/console", &["admin", "client", "platform", "protocol", "web"]),
     ("crates/harness", &["platform", "protocol", "remoting", "tls", "web"]),

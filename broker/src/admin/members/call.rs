@@ -3,22 +3,13 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use raft::{NodeId, View, node_name};
+use raft::{NodeId, node_name};
 use serde::de::DeserializeOwned;
 use store::codec;
 
 use crate::node::Node;
 use crate::node::member_call::{MemberError, MemberRequest, MemberResponse};
 use crate::node::peer_call::{PeerRequest, PeerResponse};
-
-/// The feature level from which members can be changed, and builds understand these calls.
-pub(super) const MEMBERS_SINCE: u16 = 9;
-
-/// Whether `peer` is known to run a build that does not understand these calls.
-pub(super) fn is_too_old(view: &View, peer: NodeId) -> bool {
-    let mut peers = view.peers.iter();
-    peers.any(|known| known.id == peer && !known.metadata.is_empty() && known.feature_level < MEMBERS_SINCE)
-}
 
 pub(super) async fn call(
     node: &Node,

@@ -9,7 +9,7 @@ use web::health::Condition;
 use web::views::{ChangePlan, PlanStatus};
 
 use super::admission;
-use super::call::{MEMBERS_SINCE, fetch, is_too_old};
+use super::call::fetch;
 use crate::housekeeping::conditions::{self, Conditions};
 use crate::housekeeping::shortage;
 use crate::node::Node;
@@ -18,7 +18,6 @@ use crate::node::standing;
 
 /// Allows for the leader contacting the new node, and committing an entry.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
-const UPGRADE_HINT: &str = "Upgrade all nodes, and run `trireme admin upgrade finalize`.";
 
 /// Has the leader plan or begin a change.
 ///
@@ -37,10 +36,6 @@ pub async fn change(node: &Node, request: ChangeRequest) -> Result<ChangePlan, M
     match view.leader {
         None => Err(MemberError::Unavailable("no leader is known".to_owned())),
         Some(leader) if leader == node.group.node_id() => change_as_leader(node, &request).await,
-        Some(leader) if is_too_old(&view, leader) => {
-            let reason = format!("the leader's build does not support feature level {MEMBERS_SINCE}");
-            Err(MemberError::Refused { reason, hint: Some(UPGRADE_HINT.to_owned()) })
-        }
         Some(leader) => fetch(node, leader, MemberRequest::Change(request), LEADER_TIMEOUT).await,
     }
 }
@@ -174,7 +169,6 @@ fn to_view(
 /// The operator's next step after a refusal.
 fn hint(refusal: &Refusal) -> Option<String> {
     Some(match refusal {
-        Refusal::Level(_) => UPGRADE_HINT.to_owned(),
         Refusal::NotAMember { .. } | Refusal::Size(_) => {
             "Run `trireme admin members` to list the members.".to_owned()
         }

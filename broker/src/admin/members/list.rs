@@ -7,7 +7,7 @@ use futures_util::future::{join, join_all};
 use raft::{NodeId, PeerView, View, node_name};
 use web::views::{Change, GroupMember, Members, Role};
 
-use super::call::{call, fetch, is_too_old};
+use super::call::{call, fetch};
 use crate::housekeeping::{conditions, shortage, step_down};
 use crate::node::Node;
 use crate::node::member_call::{MemberReport, MemberRequest, MemberResponse};
@@ -20,7 +20,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns the leader's list, or this node's own if the leader does not respond.
 pub async fn list(node: &Node) -> Members {
     let (own_id, view) = (node.group.node_id(), node.group.raft.view());
-    if let Some(leader) = view.leader.filter(|leader| *leader != own_id && !is_too_old(&view, *leader))
+    if let Some(leader) = view.leader.filter(|leader| *leader != own_id)
         && let Ok(members) = fetch::<Members>(node, leader, MemberRequest::List, LEADER_TIMEOUT).await
     {
         return Members { node: node_name(own_id), ..members };
@@ -44,7 +44,7 @@ pub(super) fn own_report(node: &Node) -> MemberReport {
 /// Asks every member for its report.
 pub(super) async fn collect(node: &Node) -> Members {
     let (own_id, view, ends) = (node.group.node_id(), node.group.raft.view(), node.group.log.ends());
-    let reports = join_all(view.peers.iter().map(|peer| report_of(node, &view, peer)));
+    let reports = join_all(view.peers.iter().map(|peer| report_of(node, peer)));
     let (reports, conditions) = join(reports, conditions::poll(node, &view)).await;
     // The lease in the first view may have expired meanwhile.
     let view = node.group.raft.view();
@@ -66,8 +66,7 @@ pub(super) async fn collect(node: &Node) -> Members {
     Members {
         group: node.group.name().to_owned(),
         node: node_name(own_id),
-        current: view.is_ready()
-            || view.is_caught_up() && view.leader.is_some_and(|id| is_too_old(&view, id)),
+        current: view.is_ready(),
         leader: view.leader.map(node_name),
         members,
         removed: view.roster.removed.iter().copied().map(node_name).collect(),
@@ -80,8 +79,8 @@ pub(super) async fn collect(node: &Node) -> Members {
     }
 }
 
-async fn report_of(node: &Node, view: &View, peer: &PeerView) -> Option<(NodeId, MemberReport)> {
-    if peer.unreachable.is_some() || is_too_old(view, peer.id) {
+async fn report_of(node: &Node, peer: &PeerView) -> Option<(NodeId, MemberReport)> {
+    if peer.unreachable.is_some() {
         return None;
     }
     match call(node, peer.id, MemberRequest::Report, REPORT_TIMEOUT).await {
@@ -94,13 +93,9 @@ fn member(node: &Node, view: &View, id: NodeId, addr: &str, report: Option<&Memb
     let known = |text: &String| (!text.is_empty()).then(|| text.clone());
     let (recorded, peer) = (view.members.get(&id), view.peers.iter().find(|peer| peer.id == id));
     let outage = node.events.peers.get(id).filter(|_| report.is_none());
-    // An older build only answers the health poll.
-    let health = peer.and_then(|peer| peer.health.as_ref()).filter(|_| is_too_old(view, id));
-    let problem = match (report, health) {
-        (Some(report), _) => report.problem.clone(),
-        (None, Some(health)) if health.is_caught_up => health.unfit.clone(),
-        (None, Some(_)) => Some("not caught up".to_owned()),
-        (None, None) => {
+    let problem = match report {
+        Some(report) => report.problem.clone(),
+        None => {
             let cause = outage.as_ref().map(|outage| outage.cause.clone());
             cause.or_else(|| peer?.unreachable.clone()).or_else(|| Some("not responding".to_owned()))
         }
@@ -112,7 +107,7 @@ fn member(node: &Node, view: &View, id: NodeId, addr: &str, report: Option<&Memb
         remoting: recorded.and_then(|member| known(&member.remoting)),
         http: recorded.and_then(|member| known(&member.http)),
         role: match view.leader {
-            _ if report.is_none() && health.is_none() => Role::Unknown,
+            _ if report.is_none() => Role::Unknown,
             Some(leader) if leader == id => Role::Leader,
             _ if voter => Role::Follower,
             _ => Role::Learner,

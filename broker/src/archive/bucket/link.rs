@@ -9,14 +9,13 @@ use platform::Bucket;
 use raft::node_name;
 use rand::Rng;
 use store::archive::{Footer, PartId, verify_object};
-use store::codec::LEVEL_ADVICE;
 use tokio::time::timeout;
 
 use super::objects::{probe, read_marker};
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::rpc::RawRequest;
-use crate::state::archive::{ARCHIVE_SINCE, BucketLink, MARKER, MARKER_TEXT};
+use crate::state::archive::{BucketLink, MARKER, MARKER_TEXT};
 
 /// Holds the objects that a check writes.
 const CHECK_DIR: &str = "checks";
@@ -167,9 +166,7 @@ async fn read_at_link(node: &Node, link: &BucketLink, name: &str) -> io::Result<
 
 fn link_to(node: &Node, url: &str) -> io::Result<BucketLink> {
     let group_id = node.group.views.borrow().group_id;
-    let Some(group_id) = group_id.filter(|_| node.group.has_archive()) else {
-        return Err(io::Error::other(format!("it requires feature level {ARCHIVE_SINCE}; {LEVEL_ADVICE}")));
-    };
+    let group_id = group_id.ok_or_else(|| io::Error::other("this node has not joined its group"))?;
     let (next, url) = (node.group.tables().archive().next_change(), url.to_owned());
     Ok(match next.bucket {
         Some(current) => BucketLink { url, ..current },

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use store::archive::PartId;
-use store::codec::LEVEL_ADVICE;
 use tracing::{info, warn};
 use web::health::{AlarmKind, Finding};
 use web::views::BucketState;
@@ -14,7 +13,6 @@ use super::{objects, offload};
 use crate::housekeeping::disk::fullest_space;
 use crate::housekeeping::retention::unpinned_bound;
 use crate::node::Node;
-use crate::state::archive::ARCHIVE_SINCE;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
@@ -158,11 +156,7 @@ pub fn outlook(node: &Node) -> String {
 pub fn alarms(node: &Node) -> Vec<Finding> {
     let (link, status) =
         (node.group.tables().archive().bucket().cloned(), node.services.object_storage.status.lock().clone());
-    let Some(link) = link else {
-        let is_blocked = node.wants_bucket() && node.group.is_caught_up() && !node.group.has_archive();
-        let text = format!("archiveUrl has no effect below feature level {ARCHIVE_SINCE}; {LEVEL_ADVICE}");
-        return Vec::from_iter(is_blocked.then(|| AlarmKind::Configuration.with(text)));
-    };
+    let Some(link) = link else { return Vec::new() };
     let unreadable = status.probe_failure.map(|error| {
         format!("failed to read {link}: {error}; consumers of its messages wait, and {}", outlook(node))
     });

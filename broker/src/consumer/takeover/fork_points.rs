@@ -16,7 +16,7 @@ use crate::node::Node;
 use crate::node::committed_end::CommittedEnd;
 use crate::node::forks::{current, read};
 use crate::node::group::SUBMIT_TIMEOUT;
-use crate::node::notice::{self, NOTICES_SINCE, Notice};
+use crate::node::notice::{self, Notice};
 use crate::node::services::takeover::{ForkPoint, hides_rollback};
 use crate::node::submit::{self, SubmitError, Ticket};
 use crate::node::ticks::Ticks;
@@ -211,12 +211,7 @@ fn aged(points: &[ForkPoint], log_hours: u64, topic_ms: u64) -> Vec<ForkPoint> {
 async fn ask_peers(node: &Node) -> bool {
     let view = node.group.raft.view();
     let responses: Vec<Option<Vec<ForkPoint>>> = notice::ask_all(&node.group.raft, &Notice::ForkPoints).await;
-    // An older build serves consumers without verifying them, so a rolling upgrade would send them all back.
-    let has_older_peer = view
-        .peers
-        .iter()
-        .any(|peer| peer.last_contact_ms.is_some() && (1..NOTICES_SINCE).contains(&peer.feature_level));
-    if has_older_peer || responses.contains(&Some(recorded(node))) {
+    if responses.contains(&Some(recorded(node))) {
         node.services.takeover.is_start_recorded.store(true, Release);
         return false;
     }

@@ -1,7 +1,7 @@
 //! Keeps the table of verifications up to date.
 //!
 //! Only a rewind waits for the log. A new row goes to all nodes, which hold it until a leader has committed it. That may take
-//! long: on a full disk, or while the feature level is held.
+//! long on a full disk.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,18 +10,16 @@ use std::time::Duration;
 use platform::watch;
 use raft::Proposal;
 use store::codec;
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::stash;
 use crate::node::Node;
 use crate::node::forks;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::notice::{self, Notice};
-use crate::node::submit::{self, SubmitError, Ticket};
+use crate::node::submit::{self, Ticket};
 use crate::node::ticks::Ticks;
-use crate::state::verifications::{
-    ChangeVerifications, Fact, Occurrence, ROW_BYTES_MAX, VERIFICATIONS_SINCE,
-};
+use crate::state::verifications::{ChangeVerifications, Fact, Occurrence, ROW_BYTES_MAX};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
@@ -47,11 +45,7 @@ pub(super) async fn replicate(node: &Node, rows: Vec<(Fact, Occurrence)>) -> boo
     node.services.takeover.adopt(&rows);
     let is_held = notice::reaches_majority(&node.group.raft, &Notice::Verifications(rows.clone())).await;
     let change = ChangeVerifications { added: rows, removed: Vec::new() };
-    (has_table(node) && !node.group.is_disk_full() && commit(node, &change).await) || is_held
-}
-
-fn has_table(node: &Node) -> bool {
-    node.group.views.borrow().group_feature_level >= VERIFICATIONS_SINCE
+    (!node.group.is_disk_full() && commit(node, &change).await) || is_held
 }
 
 fn batch_rows(node: &Node) -> usize {
@@ -69,7 +63,7 @@ pub fn announce_again(node: &Node) {
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let (mut ticks, state) = (Ticks::new(node.timer, RETRY_INTERVAL, shutdown), &node.services.takeover);
     let mut prune_at = node.monotonic() + PRUNE_INTERVAL;
-    let (mut resend_at, mut is_stash_refused) = (Duration::ZERO, false);
+    let mut resend_at = Duration::ZERO;
     loop {
         let is_retry = tokio::select! {
             biased;
@@ -94,20 +88,12 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             prune_at = node.monotonic() + PRUNE_INTERVAL;
             prune(&node).await;
         }
-        let has_table = has_table(&node);
-        if has_table {
-            flush(&node, is_retry).await;
-        }
-        // Once the table has every row, this empties the stash.
-        if is_retry && (!has_table || state.unrecorded.lock().rows().next().is_none()) {
-            match stash::save(&node).await {
-                Ok(()) => is_stash_refused = false,
-                Err(error @ SubmitError::Refused(_)) if !is_stash_refused => {
-                    is_stash_refused = true;
-                    warn!(%error, "failed to stash verifications; retrying");
-                }
-                Err(error) => debug!(%error, "failed to stash verifications; retrying"),
-            }
+        flush(&node, is_retry).await;
+        if is_retry
+            && state.unrecorded.lock().rows().next().is_none()
+            && let Err(error) = stash::clear(&node).await
+        {
+            debug!(%error, "failed to clear the stashed verifications; retrying");
         }
     }
 }

@@ -1,15 +1,10 @@
-//! Keeps verifications in a property while the feature level is too low for their table, as it is during a held upgrade.
-//!
-//! It takes only the rows whose loss would be costly: rewinds, and consumers without a stored offset to go back to.
+//! Moves the verifications that a store from before feature level 10 has in a property into their table.
 
 use super::fork_points::set_property;
 use crate::config::live::STASHED_VERIFICATIONS;
 use crate::node::Node;
 use crate::node::submit::SubmitError;
-use crate::state::verifications::{Fact, Occurrence, ROW_BYTES_MAX};
-
-/// Each change rewrites all of them.
-const ROWS_MAX: usize = 1_000;
+use crate::state::verifications::{Fact, Occurrence};
 
 fn stashed(node: &Node) -> Vec<(Fact, Occurrence)> {
     let tables = node.group.tables();
@@ -28,20 +23,10 @@ pub(super) fn load(node: &Node) {
     }
 }
 
-/// Stores the rows that the table lacks, if this node leads.
-pub(super) async fn save(node: &Node) -> Result<(), SubmitError> {
-    let Some(term) = node.group.serving_term().filter(|_| !node.group.is_disk_full()) else { return Ok(()) };
-    let is_costly = |(fact, _): &(Fact, Occurrence)| match fact {
-        Fact::Verified((group, topic, queue_id), _) => {
-            node.group.tables().consumer_offset(group, topic, *queue_id).is_none()
-        }
-        Fact::Rewound(_) | Fact::GroupRewound(_) => true,
-    };
-    let unrecorded = node.services.takeover.unrecorded.lock().clone();
-    let rows_max = ROWS_MAX.min(node.group.raft.entry_bytes_max() / ROW_BYTES_MAX);
-    let rows: Vec<_> = unrecorded.rows().filter(is_costly).take(rows_max).collect();
-    if rows == stashed(node) {
-        return Ok(());
+/// Empties the property, if this node leads. The table must have its rows.
+pub(super) async fn clear(node: &Node) -> Result<(), SubmitError> {
+    match node.group.serving_term().filter(|_| !node.group.is_disk_full() && !stashed(node).is_empty()) {
+        Some(term) => set_property(node, term, STASHED_VERIFICATIONS, &[(); 0]).await,
+        None => Ok(()),
     }
-    set_property(node, term, STASHED_VERIFICATIONS, &rows).await
 }

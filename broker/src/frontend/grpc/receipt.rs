@@ -204,10 +204,6 @@ impl Consumer {
                     let text = format!("INVALID_RECEIPT_HANDLE: {}", response.remark.unwrap_or_default());
                     Err(Status::new(Code::InvalidReceiptHandle, text))
                 }
-                code::REQUEST_CODE_NOT_SUPPORTED => Err(Status::new(
-                    Code::TooManyRequests,
-                    "the leader runs an older release; finish the upgrade",
-                )),
                 _ => Err(status::of_response(&response)),
             }
         }

@@ -21,7 +21,6 @@ use protocol::{Command, RequestCode, ResponseCode as code};
 use rand::Rng;
 use remoting::Reply;
 use store::CommitlogOffset;
-use store::codec::MESSAGING_SINCE;
 use tokio::sync::oneshot;
 use tracing::debug;
 
@@ -349,7 +348,6 @@ impl Poll {
             Err(status) => return Ok(Round::Unavailable(status)),
         };
         let failure = || status::of_response(&reply.head);
-        let has_pops = || caller.node.group.views.borrow().group_feature_level >= MESSAGING_SINCE;
         Ok(match (reply.head.code, rules) {
             (code::SUCCESS, Some(rules)) => {
                 let leased = match lite {
@@ -365,7 +363,6 @@ impl Poll {
             (code::POLLING_TIMEOUT, _) => Round::Empty,
             (code::TOPIC_NOT_EXIST, _) if lite.is_none() && self.is_topic_pending() => Round::TopicPending,
             (code::POLLING_FULL | code::SYSTEM_BUSY, _) => Round::Refused(failure()),
-            (code::SERVICE_NOT_AVAILABLE, Some(_)) if !has_pops() => Round::Refused(failure()),
             (code::SERVICE_NOT_AVAILABLE, _) => Round::Unavailable(failure()),
             _ if is_unknown_outcome(&reply.head) => Round::Unavailable(failure()),
             _ => return Err(failure()),

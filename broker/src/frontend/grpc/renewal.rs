@@ -21,8 +21,8 @@ use super::members::SILENCE_MAX;
 use super::receipt::{Consumer, Receipt};
 use crate::lite::wire::SettleRequest;
 use crate::node::Node;
+use crate::state::PopQueueState;
 use crate::state::lite::change::Settlement;
-use crate::state::{PopQueueState, RENEWAL_SINCE};
 
 /// How long after its delivery a message is renewed at most, as in RocketMQ's proxy.
 const RENEWAL_MAX: Duration = Duration::from_secs(3 * 3_600);
@@ -33,8 +33,6 @@ const ABSENCE_MAX: Duration = Duration::from_secs(12);
 /// The length of a lease until its first renewal. It is short, because the response to a pop may be lost in a
 /// failover, and those messages stay invisible for this long.
 const FIRST_LEASE: Duration = Duration::from_secs(10);
-/// The length of a lease while the group's feature level predates renewal.
-const UNRENEWED_LEASE: Duration = Duration::from_secs(300);
 /// The longest time between two passes over the receipts.
 const PASS_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How long the last acknowledgements of a client that has left may take to arrive.
@@ -91,15 +89,11 @@ struct HeldLease {
 
 /// The invisible time for a push consumer's pop.
 pub fn first_lease(node: &Node) -> Duration {
-    if can_renew(node) { lease(node).min(FIRST_LEASE) } else { lease(node).max(UNRENEWED_LEASE) }
+    lease(node).min(FIRST_LEASE)
 }
 
 fn lease(node: &Node) -> Duration {
     Duration::from_millis(node.config.messages.renewed_lease_ms)
-}
-
-fn can_renew(node: &Node) -> bool {
-    node.group.views.borrow().group_feature_level >= RENEWAL_SINCE
 }
 
 fn key_of(consumer: &Consumer) -> (String, String, String) {
@@ -189,9 +183,7 @@ impl Renewals {
         if cause == CloseCause::Broken {
             return holders.into_values().for_each(|holder| holder.give_back(false));
         }
-        for Holder { consumer, leases, .. } in
-            holders.values().filter(|holder| can_renew(&holder.consumer.caller.node))
-        {
+        for Holder { consumer, leases, .. } in holders.values() {
             drop(renew(consumer, &Vec::from_iter(leases), lease(&consumer.caller.node)));
         }
     }
@@ -218,12 +210,11 @@ impl Renewals {
                     state.has_task = false;
                     return;
                 }
-                let holders = state.holders.iter().filter(|_| can_renew(&node));
                 let start = |(key, holder): (&(String, String, String), &Holder)| {
                     let due: Vec<_> = holder.leases.iter().filter(|held| is_due(held)).collect();
                     (!due.is_empty()).then(|| (key.clone(), renew(&holder.consumer, &due, lease)))
                 };
-                holders.filter_map(start).collect()
+                state.holders.iter().filter_map(start).collect()
             };
             for (key, renewal) in renewals {
                 if renewal.await
@@ -262,11 +253,10 @@ impl Holder {
         }
     }
 
-    /// A node that is behind, or whose group predates renewal, does not know the other nodes' clients.
+    /// A node that is behind does not know the other nodes' clients.
     fn may_be_registered(&self) -> bool {
         let Caller { node, metadata, .. } = &self.consumer.caller;
         !node.group.is_caught_up()
-            || !can_renew(node)
             || node
                 .clients()
                 .consumers

@@ -23,7 +23,6 @@ use crate::node::peer_call::{PeerInfo, PeerRequest, PeerResponse};
 use crate::node::standing;
 use crate::timer;
 
-const PEER_STATUS_SINCE: u16 = 10;
 const PEER_TIMEOUT: Duration = Duration::from_millis(400);
 
 pub async fn status(State(node): State<Arc<Node>>) -> Response {
@@ -57,8 +56,7 @@ pub fn build_status(node: &Node) -> Status {
         feature_level: FeatureLevel {
             build: view.feature_level,
             group: view.group_feature_level,
-            held: Some(view.is_level_held),
-            held_by_file: Some(node.config.quorum.hold_feature_level),
+            held: view.is_level_held,
         },
         membership: view.members.iter().map(|(id, member)| membership(*id, member)).collect(),
         last_log_index: view.last_log_index,
@@ -75,7 +73,6 @@ pub fn build_status(node: &Node) -> Status {
         joining: view.is_waiting_to_be_added,
         removed: view.removed.clone(),
         members: peers::rows(&view, node.group.node_id(), &node.events.peers),
-        second_name: node.services.second_name.is_held().then(|| names::second_name(node.group.name())),
         drained_in_ms: drain::time_remaining(node).map(|left| left.as_millis() as u64),
         alarms: findings.iter().map(|finding| finding.text.clone()).collect(),
         findings,
@@ -86,11 +83,11 @@ pub fn build_status(node: &Node) -> Status {
         groups: count("groups"),
         half_messages: halves.0,
         oldest_half_message_ms: halves.1,
-        pending_timers: Some(timer::pending_count(node) + pending_delayed(node)),
-        leases: Some(leases),
-        retention_hours: Some(node.live().storage.file_reserved_hours),
+        pending_timers: timer::pending_count(node) + pending_delayed(node),
+        leases,
+        retention_hours: node.live().storage.file_reserved_hours,
         disk_full: node.group.is_disk_full(),
-        own_disk_full: Some(node.group.is_own_disk_full()),
+        own_disk_full: node.group.is_own_disk_full(),
         broker_permission: Some(node.live().identity.permission),
         unwritten: unwritten(node),
         damaged: node.group.log.damage().into_iter().map(damage).collect(),
@@ -108,8 +105,7 @@ pub fn build_status(node: &Node) -> Status {
 /// Asks the member named `id` for its status over the peer protocol. The nodes need not reach each other's HTTP ports.
 pub(super) async fn of_peer(node: &Node, id: &str) -> Option<Status> {
     let view = node.group.raft.view();
-    let peer =
-        view.peers.iter().find(|peer| node_name(peer.id) == id && peer.feature_level >= PEER_STATUS_SINCE)?;
+    let peer = view.peers.iter().find(|peer| node_name(peer.id) == id)?;
     let request = codec::encode(&PeerRequest::HttpStatus).ok()?;
     let response = node.group.raft.call_peer(peer.id, request.into(), PEER_TIMEOUT).await.ok()?;
     let PeerResponse::HttpStatus(json) = codec::decode(&response).ok()? else { return None };

@@ -21,7 +21,8 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use self::request::unregister;
-pub use self::request::{Registration, broker_id, register, rehearse};
+use self::request::{Registration, register};
+pub use self::request::{broker_id, rehearse};
 use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::node::standing::belongs_in_routes;
@@ -130,7 +131,7 @@ async fn keep_registered(
             }
             return;
         }
-        let registration = Registration::primary(&node);
+        let registration = Registration::of(&node);
         let broker_id = registration.id;
         let connection = match register(&node, &client, &addr, &registration, &mut base).await {
             Ok(connection) => {

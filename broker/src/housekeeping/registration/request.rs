@@ -8,7 +8,7 @@ use protocol::command::route::{
     UnregisterBroker,
 };
 use protocol::proof::CHALLENGE;
-use protocol::{Command, RequestCode, ResponseCode as code, names};
+use protocol::{Command, RequestCode, ResponseCode as code};
 use remoting::{CallError, Client, Connection};
 use tracing::{debug, warn};
 
@@ -39,26 +39,13 @@ pub struct Registration {
     pub(super) id: i64,
     /// Higher in newer registrations.
     state_version: i64,
-    is_second: bool,
 }
 
 impl Registration {
-    pub(super) fn primary(node: &Node) -> Self {
+    pub(super) fn of(node: &Node) -> Self {
         let (id, term) = broker_id(node);
         let addr = node.config.network.advertised_addr();
-        Self { group: node.group.name().to_owned(), addr, id, state_version: term as i64, is_second: false }
-    }
-
-    /// The registration of the group's second name, which is write-only.
-    pub fn second(node: &Node, version: i64) -> Self {
-        let addr = node.config.network.advertised_second_addr();
-        Self {
-            group: names::second_name(node.group.name()),
-            addr,
-            id: 0,
-            state_version: version,
-            is_second: true,
-        }
+        Self { group: node.group.name().to_owned(), addr, id, state_version: term as i64 }
     }
 }
 
@@ -98,12 +85,7 @@ pub async fn register(
     let current = {
         let tables = node.group.tables();
         let permission = node.live().identity.permission as i32;
-        Base {
-            topics: tables.topic_snapshot(),
-            permission,
-            is_second: registration.is_second,
-            full_at: node.monotonic(),
-        }
+        Base { topics: tables.topic_snapshot(), permission, full_at: node.monotonic() }
     };
     let version = data_version(current.topics.version(), registration.state_version as u64);
     let send = async |version, part| submit(node, &connection, addr, registration, version, part).await;
@@ -153,39 +135,35 @@ async fn submit(
     let knows_predecessor = request.ext.contains(RegisterBroker::GROUP_ID);
     let reply = call(node, connection, request).await?;
     let is_accepted = reply.code == code::SUCCESS;
-    if !registration.is_second {
-        let rival = reply.ext.get(RegisterBroker::RIVAL_ADDR).map(|addr| Rival {
-            addr: addr.to_owned(),
-            has_route: !is_accepted,
-            connection: connection.id(),
-            reconnected: None,
-        });
-        node.registrar.record_rival(addr, rival);
-    }
+    let rival = reply.ext.get(RegisterBroker::RIVAL_ADDR).map(|addr| Rival {
+        addr: addr.to_owned(),
+        has_route: !is_accepted,
+        connection: connection.id(),
+        reconnected: None,
+    });
+    node.registrar.record_rival(addr, rival);
     if !is_accepted {
         return Err(RegisterError::Rejected { code: reply.code, remark: reply.remark.unwrap_or_default() });
     }
-    if !registration.is_second {
-        if reply.ext.contains(RegisterBroker::TAKEN_OVER) {
-            fork_points::report_takeover(node);
-        }
-        let committed_end = reply.ext.get(RegisterBroker::COMMITTED_END).filter(|_| knows_predecessor);
-        let committed_end = committed_end.and_then(CommittedEnd::parse);
-        if let Some(end) = committed_end {
-            fork_points::detect_rollback(node, end);
-        }
-        let reply = Reply {
-            ignores_address: !reply.ext.contains(RegisterBroker::GROUP_ADDRESS),
-            is_wiped: reply.ext.contains(RegisterBroker::WRITE_PERM_WIPED),
-            former_group_id: reply.ext.get(RegisterBroker::FORMER_GROUP_ID).map(str::to_owned),
-            was_enforcing: reply.ext.contains(RegisterBroker::ENFORCES_ACCESS),
-            has_enforcing_sibling: reply.ext.contains(RegisterBroker::CLUSTER_ENFORCES_ACCESS),
-            knows_predecessor,
-            is_unsaved: reply.ext.contains(RegisterBroker::GROUPS_UNSAVED),
-            committed_end,
-        };
-        node.registrar.record_reply(addr, reply);
+    if reply.ext.contains(RegisterBroker::TAKEN_OVER) {
+        fork_points::report_takeover(node);
     }
+    let committed_end = reply.ext.get(RegisterBroker::COMMITTED_END).filter(|_| knows_predecessor);
+    let committed_end = committed_end.and_then(CommittedEnd::parse);
+    if let Some(end) = committed_end {
+        fork_points::detect_rollback(node, end);
+    }
+    let learned = Reply {
+        ignores_address: !reply.ext.contains(RegisterBroker::GROUP_ADDRESS),
+        is_wiped: reply.ext.contains(RegisterBroker::WRITE_PERM_WIPED),
+        former_group_id: reply.ext.get(RegisterBroker::FORMER_GROUP_ID).map(str::to_owned),
+        was_enforcing: reply.ext.contains(RegisterBroker::ENFORCES_ACCESS),
+        has_enforcing_sibling: reply.ext.contains(RegisterBroker::CLUSTER_ENFORCES_ACCESS),
+        knows_predecessor,
+        is_unsaved: reply.ext.contains(RegisterBroker::GROUPS_UNSAVED),
+        committed_end,
+    };
+    node.registrar.record_reply(addr, learned);
     Ok(reply.ext.contains(RegisterBroker::INCREMENT))
 }
 
@@ -215,11 +193,11 @@ fn request(
         body_crc32: Some(crc),
         zone_name: None,
     };
-    let group_address = node.live().network.group_address.clone().filter(|_| !registration.is_second);
+    let group_address = node.live().network.group_address.clone();
     let group_id = node.group.views.borrow().group_id;
     let members: Vec<_> = node.group.views.borrow().members.keys().copied().collect();
     let member_addrs: Option<Vec<_>> = members.into_iter().map(|id| node.remoting_addr_of(id)).collect();
-    let member_addrs = member_addrs.filter(|addrs| !addrs.is_empty() && !registration.is_second);
+    let member_addrs = member_addrs.filter(|addrs| !addrs.is_empty());
     let flag = |is_set: bool| is_set.then(|| true.to_string());
     let optional = [
         (RegisterBroker::TOPICS_ARE_COMPLETE, flag(part.slice == Some((1, 1)))),

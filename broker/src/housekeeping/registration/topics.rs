@@ -19,8 +19,6 @@ pub struct Base {
     pub(super) topics: TopicSnapshot,
     /// `brokerPermission`.
     pub(super) permission: i32,
-    /// Whether they are registered under the group's second name.
-    pub(super) is_second: bool,
     /// The monotonic time of the last full registration.
     pub(super) full_at: Duration,
 }
@@ -55,13 +53,11 @@ impl Base {
         Some(Part { topics: slices.pop().filter(|_| fits)?, slice: None, deleted: Some(deleted.collect()) })
     }
 
-    /// Masks a topic's permission by the broker's. A read-only topic is registered under the second name with no
-    /// permission: if it were left out, name servers would keep its last, writable entry.
+    /// Masks a topic's permission by the broker's.
     fn entry(&self, topic: &state::TopicConfig) -> (String, TopicConfig) {
         let mut config = TopicConfig::from(topic);
         // The broker permission does not mask the inherit bit.
-        config.perm &=
-            if self.is_second { self.permission & perm::WRITE } else { self.permission | !perm::READ_WRITE };
+        config.perm &= self.permission | !perm::READ_WRITE;
         (topic.name.clone(), config)
     }
 }

@@ -1,5 +1,4 @@
-//! The messages that nodes use to share their registries and to reach each other's clients. They require
-//! feature level 9.
+//! The messages that nodes use to share their registries and to reach each other's clients.
 
 use std::net::SocketAddr;
 
@@ -10,9 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::consumers::ConsumerHeartbeat;
 use super::{ClientInfo, Departure, Endpoint, Role};
-
-/// The feature level from which nodes share their registries.
-pub const REGISTRY_SINCE: u16 = 9;
 
 /// Upper bound on the encoded size of a record's fixed fields and length prefixes.
 const OVERHEAD_BYTES: usize = 128;

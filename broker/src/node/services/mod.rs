@@ -18,7 +18,6 @@ pub mod probations;
 pub mod profiles;
 pub mod pull;
 pub mod queue_sizes;
-pub mod recent_removals;
 pub mod route_cache;
 pub mod send;
 pub mod subscriptions;
@@ -49,7 +48,6 @@ use self::profiles::Profiles;
 use self::pull::throttle::Throttle;
 use self::pull::types::HeldPulls;
 use self::queue_sizes::QueueSizes;
-use self::recent_removals::RecentRemovals;
 use self::route_cache::RouteCache;
 use self::send::buckets::Buckets;
 use self::send::headroom::Headroom;
@@ -63,7 +61,6 @@ use crate::node::deleted_unread::DeletedUnread;
 use crate::node::grpc_addresses::GrpcAddresses;
 use crate::node::peer_status::PeerStatus;
 use crate::node::routes::Routes;
-use crate::node::second_name::SecondName;
 use crate::node::write_rate::WriteRate;
 use crate::state::lock_clock::LockClock;
 use crate::state::{AppliedChanges, OpenHalves, PoppedQueue, RecentResets, SessionJournal};
@@ -120,8 +117,6 @@ pub struct Services {
     pub dead_letter_claims: TermClaims<(PoppedQueue, i64, i64)>,
     /// Shared by the updates of topics, which write back what they have read. Ordering a topic excludes them.
     pub topic_updates: tokio::sync::RwLock<()>,
-    /// Topic and group attributes that were just removed.
-    pub recent_removals: RecentRemovals,
     /// Which nodes clients may still have in their routes.
     pub routes: Routes,
     /// Why `groupAddress` does not work.
@@ -134,8 +129,6 @@ pub struct Services {
     pub route_cache: RouteCache,
     /// What this node's gRPC consumers receive from.
     pub subscriptions: Subscriptions,
-    /// This node's lease on the group's second name.
-    pub second_name: SecondName,
     /// What the other nodes last reported.
     pub peer_status: PeerStatus,
     /// The settings, disks and clocks of the other voters.

@@ -19,7 +19,7 @@ const CLOCK_SKEW_MS_MAX: u64 = 10_000;
 pub struct Profile {
     /// The values in its file.
     pub settings: SafetySettings,
-    /// Its `messageDelayLevel`, unless it is an older build.
+    /// Its `messageDelayLevel`.
     #[serde(default)]
     pub delay_levels: Option<String>,
     /// Whether its file has `enableLmq=false` or `enableMultiDispatch=false`.
@@ -93,10 +93,6 @@ pub struct Profiles {
     pub latest: BTreeMap<NodeId, Profile>,
     /// Set while this node is missing from their name servers; see `housekeeping/own_file.rs`.
     pub stray_reason: Option<String>,
-    /// Alarms for the voters whose builds cannot adopt the group's safety settings, and whose files are weaker.
-    pub weak_older_builds: Vec<String>,
-    /// When each older build last rejected the request, in monotonic time.
-    pub unsupported_at: BTreeMap<NodeId, Duration>,
-    /// When each voter last asked for a deletion because of its disk. Older builds report nothing else.
+    /// When each voter last asked for a deletion because of its disk.
     pub short_at: BTreeMap<NodeId, Duration>,
 }

@@ -93,8 +93,7 @@ fn submit_remote(
     sends: Vec<PendingSend>,
     is_dequeued: bool,
 ) -> Result<(), (Vec<PendingSend>, WaitReason)> {
-    let level = node.group.views.borrow().group_feature_level;
-    let bytes = match wire::encode_bundle(sends.iter().map(|send| &send.payload), level) {
+    let bytes = match wire::encode_bundle(sends.iter().map(|send| &send.payload)) {
         Ok(bytes) => bytes,
         // The bundle is too large for any log entry.
         Err(error) => {

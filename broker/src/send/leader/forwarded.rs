@@ -174,7 +174,7 @@ async fn propose_all(
 ) -> Option<(Vec<SendPlan>, Option<InFlightProposal>)> {
     let deadline = node.monotonic() + CAPACITY_TIMEOUT;
     loop {
-        if node.group.serving_term() != Some(header.term) || !node.group.supports_sequences() {
+        if node.group.serving_term() != Some(header.term) {
             return None;
         }
         let mut builder = propose::build(node, header.term, sends.iter());

@@ -316,8 +316,6 @@ pub fn to_rejection(node: &Node, error: &ProposeError) -> Option<Rejection> {
         ProposeError::NoSpace { .. } => disk_full(node),
         ProposeError::Overloaded => overloaded(),
         ProposeError::TooLarge { .. } => Rejection::new(code::MESSAGE_ILLEGAL, error.to_string()),
-        // A member that does not support effects joined after the check.
-        ProposeError::FeatureLevel { .. } => Rejection::new(code::SERVICE_NOT_AVAILABLE, error.to_string()),
         ProposeError::Stopped | ProposeError::Halted(_) => {
             Rejection::new(code::SERVICE_NOT_AVAILABLE, SubmitError::NoLeader.to_string())
         }

@@ -6,7 +6,7 @@ use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::testing::{Change, GroupConfig, Node, OffsetRow, RELOCATION_SINCE, TopicConfig};
+use broker::testing::{Change, GroupConfig, Node, OffsetRow, TopicConfig};
 use protocol::command::pop::{AckRequest, PopRequest, PopResponse};
 use protocol::command::send::EndTransaction;
 use protocol::message::{id, parse};
@@ -93,13 +93,9 @@ impl World {
         client.shutdown().await;
     }
 
-    /// Waits for a leader at the newest feature level, and creates the topic and a consumer group.
+    /// Creates the topic and a consumer group.
     pub async fn prepare_topic(&self) {
-        let deadline = Instant::now() + RECOVERY_TIMEOUT;
-        while self.serving().await.group.raft.view().group_feature_level < RELOCATION_SINCE {
-            assert!(Instant::now() < deadline, "the feature level does not rise");
-            sleep(POLL_INTERVAL).await;
-        }
+        self.serving().await;
         let (topics, groups) = (vec![TopicConfig::new(TOPIC, QUEUES, 6)], vec![GroupConfig::new(GROUP)]);
         self.submit(Change::PutTopics { topics, only_new: false, now_ms: 1 }).await;
         self.submit(Change::PutGroups { groups, only_new: false, now_ms: 1 }).await;

@@ -131,7 +131,7 @@ impl World {
     }
 
     async fn trim(&self, producer: &mut Caller) {
-        wait_until(|| self.leader().is_some_and(|leader| leader.group.has_log_start())).await;
+        wait_until(|| self.leader().is_some_and(|leader| leader.group.is_ready())).await;
         let (group, topics) = (&self.leader().unwrap().group, vec![TopicConfig::new(TOPIC, QUEUES, 6)]);
         let groups = KINDS.map(|kind| GroupConfig::new(format!("{kind:?}"))).into();
         group.submit(Change::PutTopics { topics, only_new: false, now_ms: 1 }).await.unwrap();

@@ -45,7 +45,7 @@ impl Fixture {
         let client = Client::new(client_platform(&cluster, 0), ClientConfig::default(), None);
         cluster.start_all().await;
         let fixture = Self { cluster, client, started: Instant::now() };
-        fixture.wait_until("the feature level rises", |node| node.group.has_log_start()).await;
+        fixture.wait_until("all nodes serve", |node| node.group.is_caught_up()).await;
         let properties = [("cleanFileForciblyEnable".to_owned(), "true".to_owned())].into();
         fixture.submit(Change::SetProperties { properties, now_ms: 1 }).await;
         fixture

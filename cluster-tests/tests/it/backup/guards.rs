@@ -51,10 +51,10 @@ async fn a_backup_does_not_fill_the_disk_of_a_node() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
+#[ignore = "needs the last release"]
 async fn a_clock_that_is_ahead_prunes_nothing_and_is_reported() {
     // At the first feature level, only the backup knows what retention has deleted.
-    let group = TestGroup::start_with(single("backup-clock").with("holdFeatureLevel", true)).await;
+    let group = TestGroup::start_with(crate::fixture::held_at_level_1(single("backup-clock"))).await;
     let cluster = &group.cluster;
     fill(&group, 150).await;
     let whole = json(cluster, "to b").await["bytes"].as_u64().unwrap();
@@ -79,7 +79,8 @@ async fn a_clock_that_is_ahead_prunes_nothing_and_is_reported() {
 
     // After an upgrade, the log still has no record of that deletion.
     cluster.shift_clock(0, 0).unwrap();
-    cluster.restart_with(0, "holdFeatureLevel=false\nfileReservedTime=72").await.unwrap();
+    cluster.restart_with(0, "fileReservedTime=72").await.unwrap();
+    group.upgrade_held_node(0).await;
     cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
     json(cluster, &to).await;
     let plan = json(cluster, &format!("restore b --into trial --at {} --plan", plan["atMs"])).await;

@@ -48,11 +48,8 @@ impl Stage {
     }
 
     async fn start_with_lease(options: ClusterOptions, lease_ms: i64) -> Self {
-        let is_newest = options.old_nodes.is_empty();
         let group = TestGroup::start_with(options.with("defaultInvisibleTimeMills", lease_ms)).await;
-        if is_newest {
-            group.cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
-        }
+        group.cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
         let leader = group.wait_for_convergence().await;
         let admin = Admin::start(ClientConfig::new(&group.cluster.namesrv_addr())).await.unwrap();
         Self { follower: group.followers(leader)[0], group, admin, leader }

@@ -45,11 +45,12 @@ async fn the_commands_explain_what_they_do_and_what_they_refuse() {
     let options = ClusterOptions::new("member-commands")
         .with("httpAccess", "users")
         .with("initAuthenticationUser", r#"{"username":"admin","password":"admin-password"}"#);
-    let options = ClusterOptions { network: PeerNetwork::Direct, old_nodes: vec![(2, 8)], ..options };
+    let options = ClusterOptions { network: PeerNetwork::Direct, ..options };
     let group = TestGroup::start_with(options).await;
     let cluster = &group.cluster;
     sign_in(cluster, "admin");
-    an_older_build_is_listed_but_prevents_changes(cluster).await;
+    admin(cluster, "health --wait 60", 0, &[]).await;
+    admin(cluster, "members", 0, &["survives 1 more failure", "dLegerPeers = n0-"]).await;
     only_a_super_user_may_change_members(cluster).await;
     let leader = group.wait_for_convergence().await;
     any_node_checks_and_forwards_a_request(cluster, group.followers(leader)[0]).await;
@@ -57,22 +58,6 @@ async fn the_commands_explain_what_they_do_and_what_they_refuse() {
     let leader = group.wait_for_convergence().await;
     a_dead_node_is_replaced(cluster, leader, group.followers(leader)).await;
     group.cluster.finish().await.unwrap();
-}
-
-async fn an_older_build_is_listed_but_prevents_changes(cluster: &Cluster) {
-    admin(cluster, "health --wait 60", 0, &[]).await;
-    // The health of an older build is known only from the last poll.
-    let is_listed = async || {
-        let output = cluster.admin(&["members"]).output().await.unwrap();
-        String::from_utf8_lossy(&output.stdout).contains("survives 1 more failure").then_some(())
-    };
-    eventually("all members to be listed as healthy", WAIT_TIMEOUT, is_listed).await;
-    admin(cluster, "members", 0, &["dLegerPeers = n0-"]).await;
-    cluster.stop(2).await.unwrap();
-    cluster.set_feature_level_max(2, None);
-    admin(cluster, "removeMember n2", 1, &["needs feature level 9", "upgrade finalize"]).await;
-    cluster.start_node(2).await.unwrap();
-    admin(cluster, "upgrade finalize --wait 60", 0, &[]).await;
 }
 
 async fn only_a_super_user_may_change_members(cluster: &Cluster) {

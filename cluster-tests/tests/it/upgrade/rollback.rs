@@ -1,6 +1,6 @@
-//! Upgrades and rollbacks between earlier releases and this build, under load.
+//! Upgrades and rollbacks between the last release and this build, under load.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use harness::{
     ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, binary, eventually,
@@ -9,13 +9,11 @@ use harness::{
 use serde_json::json;
 
 use super::load::VariedLoad;
-use super::{NEWEST, admin, state, succeed};
+use super::{NEWEST, OLDER, admin, state, succeed};
 use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 /// How many entries a node may be behind when it takes over.
 const LAG_MAX: u64 = 20;
-/// The first feature level whose builds record every election.
-const ELECTIONS_SINCE: u16 = 10;
 
 /// How a node is stopped. Each leaves the next build something else to read.
 #[derive(Clone, Copy, PartialEq)]
@@ -29,19 +27,9 @@ enum Stop {
 }
 
 #[tokio::test]
-#[ignore = "needs release 0.1.0"]
-async fn a_held_group_goes_up_and_down_three_times_under_load_and_is_then_finalized() {
-    go_up_and_down(binary::released_0_1().unwrap(), 8).await;
-}
-
-#[tokio::test]
 #[ignore = "needs the last release"]
 async fn a_group_of_the_last_release_goes_up_and_down_three_times_under_load() {
-    go_up_and_down(binary::released().unwrap(), 10).await;
-}
-
-/// `level` is the feature level of the binary `old`.
-async fn go_up_and_down(old: PathBuf, level: u16) {
+    let (old, level) = (binary::released().unwrap(), OLDER);
     let new = tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap();
     let options = ClusterOptions { binary: Some(old.clone()), ..ClusterOptions::new("rollback") };
     // The end of a transaction fails if a leadership transfer takes more than 400 ms.
@@ -60,17 +48,14 @@ async fn go_up_and_down(old: PathBuf, level: u16) {
     cluster.start_node(absent).await.unwrap();
     assert_eq!(state(cluster).await, json!([level, true, false]));
     succeed(cluster, "updateKvConfig -s test -k kept -v yes").await;
-    let (_, _, warning) = admin(cluster, "events --kind election").await;
-    assert_eq!(warning.contains("partial, because older builds"), level < ELECTIONS_SINCE, "{warning}");
 
-    // Release 0.1.0 has no proxy, so this build's serves throughout.
     let proxy = ClientProxyOptions { binary: Some(new.clone()), ..ClientProxyOptions::default() };
     let proxy = cluster.start_proxy(proxy).await.unwrap();
     let load = VariedLoad::start(&group, proxy.broker_addr()).await;
     for (round, stop) in [Stop::Clean, Stop::Kill, Stop::Wipe].into_iter().enumerate() {
         roll(&group, &proxy, &load, &new, stop).await;
         assert_eq!(state(cluster).await, json!([level, true, level < NEWEST]));
-        // The release must keep applying the live properties that it knows, next to one that it does not.
+        // Live properties survive the rollback.
         let (addr, hours) = (cluster.broker_addr(0), 100 + round);
         succeed(cluster, &format!("updateBrokerConfig -b {addr} -k groupAddress -v {}", proxy.broker_addr()))
             .await;
@@ -114,7 +99,7 @@ async fn roll(group: &TestGroup, proxy: &ClientProxy, load: &VariedLoad, binary:
     cluster.start_namesrv().await.unwrap();
     for node in 0..3 {
         if group.wait_for_convergence().await == node {
-            lead(group, (node + 1) % 3).await;
+            group.lead((node + 1) % 3).await;
         }
         load.avoid(Some(node)).await;
         match stop {
@@ -126,7 +111,6 @@ async fn roll(group: &TestGroup, proxy: &ClientProxy, load: &VariedLoad, binary:
         }
         cluster.set_binary(node, binary.to_owned());
         cluster.start_node(node).await.unwrap();
-        // Release 0.1.0 reports that it is ready before it has caught up.
         let committed = cluster.status(group.leader().await).await.unwrap().commit_index;
         let has_caught_up = |view: &ClusterView| {
             view.status(node)
@@ -141,20 +125,11 @@ async fn roll(group: &TestGroup, proxy: &ClientProxy, load: &VariedLoad, binary:
         };
         cluster.wait_for("the node to keep up", keeps_up).await;
         load.avoid(None).await;
-        lead(group, node).await;
+        group.lead(node).await;
         load.wait_for_progress().await;
     }
     let has_route = async || group.client.route(&cluster.namesrv_addr(), TOPIC, REQUEST_TIMEOUT).await.ok();
     eventually("the topic's route", WAIT_TIMEOUT, has_route).await;
-}
-
-/// Makes `node` the leader. A node that has just restarted may decline at first.
-async fn lead(group: &TestGroup, node: usize) {
-    eventually("a leadership transfer", WAIT_TIMEOUT, async || {
-        let leader = group.leader().await;
-        (leader == node || group.cluster.transfer_leader(leader, node).await.is_ok()).then_some(())
-    })
-    .await;
 }
 
 /// Kills n0, which leaves no checkpoint at the new level, and starts `old` on its store.
@@ -168,10 +143,7 @@ async fn assert_refuses_to_start(cluster: &Cluster, old: &Path) {
     let logs = (1..).map_while(|start| files::read(&cluster.dir().join(format!("n0.{start}.log"))).ok());
     let log = logs.last().unwrap();
     println!("{log}");
-    assert!(
-        ["it takes a newer build", "a newer build is required"].iter().any(|text| log.contains(text)),
-        "{log}"
-    );
+    assert!(log.contains("a newer build is required"), "{log}");
     assert_eq!(checksums(&cluster.store_dir(0)).await, before);
     assert_eq!(admin(cluster, "upgrade status").await.0, 1, "n0 is unknown");
 }

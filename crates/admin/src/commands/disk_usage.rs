@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use client::protocol::ResponseCode;
 use client::protocol::command::usage::{GetUsage, Usage};
-use client::protocol::{ResponseCode, names};
 use serde_json::json;
 
 use crate::command::AdminCommand;
@@ -43,10 +43,7 @@ impl AdminCommand for DiskUsage {
             vec![(addr.clone(), Some(addr))]
         } else {
             let mut groups = admin.cluster_info().await?.broker_addr_table;
-            groups.retain(|name, group| {
-                names::first_name(name).is_none()
-                    && self.cluster.as_ref().is_none_or(|cluster| *cluster == group.cluster)
-            });
+            groups.retain(|_, group| self.cluster.as_ref().is_none_or(|cluster| *cluster == group.cluster));
             groups.into_iter().map(|(name, group)| (name, group.leader_addr().map(str::to_owned))).collect()
         };
         ensure!(!leaders.is_empty(), "no broker group matches; run clusterList to list them");
@@ -62,7 +59,7 @@ impl AdminCommand for DiskUsage {
                 Err(error) => match error.code() {
                     Some(ResponseCode::TOPIC_NOT_EXIST) => {}
                     Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => {
-                        failures.push(format!("{name} runs RocketMQ or an older build"));
+                        failures.push(format!("{name} runs RocketMQ"));
                     }
                     _ => failures.push(format!("{name}: {:#}", anyhow::Error::from(error))),
                 },

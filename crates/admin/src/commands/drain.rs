@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use web::views::{ErrorBody, Status};
 
 use super::leader::{NodeSelector, post};
-use super::survey::{available_voters, collect_rows};
+use super::survey::collect_rows;
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::Report;
@@ -16,9 +16,6 @@ use crate::report::Report;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often to check whether the node has drained.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-/// From this feature level on, the node itself rejects a drain that would cost the group its quorum.
-const QUORUM_CHECK_FEATURE_LEVEL: u16 = 9;
 
 /// Options of `drain`.
 #[derive(Debug, clap::Args)]
@@ -53,7 +50,7 @@ impl AdminCommand for Drain {
         if status.removed.is_some() && !off {
             return Ok(Report::Done(format!("{node} can be stopped: it is no longer a member")));
         }
-        let mut remaining_ms = self.request(context, &addr, &status).await?;
+        let mut remaining_ms = self.request(context, &addr).await?;
         if *off {
             return Ok(Report::Done(format!("{node} is no longer draining")));
         }
@@ -65,7 +62,7 @@ impl AdminCommand for Drain {
         }
         if *wait {
             // Another node may have failed, or started draining, in the meantime.
-            let recheck = self.request(context, &addr, &status).await;
+            let recheck = self.request(context, &addr).await;
             recheck.with_context(|| format!("{node} is still draining; cancel with `drain {node} --off`"))?;
         }
         Ok(Report::Done(match remaining_ms {
@@ -79,18 +76,8 @@ impl AdminCommand for Drain {
 
 impl Drain {
     /// Starts or ends the drain. Returns how long clients may still need the node, in milliseconds.
-    async fn request(&self, context: &Context, addr: &str, status: &Status) -> anyhow::Result<u64> {
-        let (node, voters) = (&self.node, status.voters.len());
-        if !self.off && !self.force && voters > 1 && status.feature_level.build < QUORUM_CHECK_FEATURE_LEVEL {
-            let others = available_voters(context, &self.nodes, &status.group).await?;
-            let others = others.iter().filter(|other| *other != node).count();
-            if 2 * others <= voters {
-                bail!(
-                    "cannot drain {node}: only {others} of {voters} nodes would be available without it; \
-                     run `status` to see why, or use --force"
-                );
-            }
-        }
+    async fn request(&self, context: &Context, addr: &str) -> anyhow::Result<u64> {
+        let node = &self.node;
         let path = match (self.off, self.force) {
             (true, _) => "/drain?off=true",
             (_, true) => "/drain?force=true",
@@ -99,10 +86,6 @@ impl Drain {
         let response = post(context, addr, path, REQUEST_TIMEOUT).await?;
         match response.status {
             _ if response.is_ok() => Ok(response.json()["drainedInMs"].as_u64().unwrap_or_default()),
-            404 => bail!(
-                "{node} runs an older build that cannot drain. If it is the leader, run `trireme admin \
-                 transferLeader` and wait 35 s for clients to refresh their routes. Then stop it"
-            ),
             409 if !self.off => {
                 bail!("cannot drain {node}: {} with --force", ErrorBody::from_response(&response).error)
             }

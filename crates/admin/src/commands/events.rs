@@ -18,8 +18,6 @@ use crate::time;
 use crate::usage::UsageError;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// From this feature level on, the winner of an election records its cause.
-const ELECTIONS_SINCE: u16 = 10;
 
 /// Options of `events`.
 #[derive(Debug, clap::Args)]
@@ -47,9 +45,6 @@ impl AdminCommand for Events {
         let since_ms = since.transpose().map_err(UsageError::from)?;
         let rows = collect_rows(context, &self.nodes).await?;
         let mut events = merge(context, &rows).await?;
-        if self.kinds.is_empty() || self.kinds.iter().any(|kind| kind == "election") {
-            warn_of_older_builds(&rows);
-        }
         let known: BTreeSet<_> = events.iter().map(|(_, event)| event.kind.as_str()).collect();
         for kind in self.kinds.iter().filter(|kind| !known.contains(kind.as_str())) {
             print_error(&format!(
@@ -85,20 +80,6 @@ impl AdminCommand for Events {
             values.push(value);
         }
         Ok(Report::WithJson(Box::new(Report::Table(table)), Value::Array(values)))
-    }
-}
-
-fn warn_of_older_builds(rows: &[NodeRow]) {
-    let is_older = |row: &&NodeRow| {
-        row.status.as_ref().is_some_and(|status| status.feature_level.build < ELECTIONS_SINCE)
-    };
-    let older: Vec<_> = rows.iter().filter(is_older).map(NodeRow::subject).collect();
-    if !older.is_empty() {
-        print_error(&format!(
-            "warning: the result is partial, because older builds record the elections that they win only under the kind \
-             failover: {}",
-            older.join(", ")
-        ));
     }
 }
 

@@ -131,7 +131,6 @@ fn suggest_tls(error: anyhow::Error) -> anyhow::Error {
 fn parse(response: &HttpResponse) -> anyhow::Result<LogFilter> {
     match response.status {
         200 => response.parse().with_context(|| format!("unexpected response to {PATH}")),
-        404 => bail!("it runs an older build; restart it with TRIREME_LOG set"),
         _ => bail!("{}", ErrorBody::from_response(response).error),
     }
 }

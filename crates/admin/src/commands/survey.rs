@@ -126,22 +126,6 @@ fn is_removed<'a>(mut statuses: impl Iterator<Item = &'a views::Status>, node: &
         .any(|status| status.group == group && status.removed_members.iter().any(|removed| removed == node))
 }
 
-/// The ids of the voters in `group` that can count toward a quorum.
-pub(super) async fn available_voters(
-    context: &Context,
-    nodes: &NodeSelector,
-    group: &str,
-) -> anyhow::Result<Vec<String>> {
-    let rows = collect_rows(context, nodes).await?;
-    let health = judge(&rows, group);
-    Ok(health
-        .voters()
-        .iter()
-        .filter(|id| health.condition(id).is_dependable())
-        .map(|id| (*id).to_owned())
-        .collect())
-}
-
 type StatusResponse = (String, String, anyhow::Result<views::Status>);
 
 fn rows(responses: Vec<StatusResponse>) -> Vec<NodeRow> {

@@ -245,7 +245,7 @@ pub(super) async fn check_update(
     is_forced: bool,
 ) -> anyhow::Result<Option<TopicConfig>> {
     let (topic, queues) = (&new.topic_name, new.read_queue_nums);
-    // Trireme checks both again. Its older releases and RocketMQ do not.
+    // Trireme checks both again. RocketMQ does not.
     ensure!(
         is_forced || new.write_queue_nums <= queues,
         "{topic} would have {} write queues, but consumers would read only {queues} of them. Correct that, or use --force",

@@ -7,7 +7,7 @@ use std::time::Duration;
 use client::{Admin, ClientConfig};
 use futures_util::future::{join, join_all};
 use protocol::route::BrokerData;
-use protocol::{Command, RequestCode, names};
+use protocol::{Command, RequestCode};
 use tokio::time::timeout;
 use web::health::Failure;
 use web::views::Status;
@@ -73,7 +73,7 @@ impl Surveyor {
         }
         let (info, missing) =
             join(timeout(NAMESRV_TIMEOUT, self.admin.cluster_info()), self.admin.missing_groups()).await;
-        let is_other = |name: &String| *name != self.own_group && names::first_name(name).is_none();
+        let is_other = |name: &String| *name != self.own_group;
         let registered = info.ok().and_then(Result::ok).map(|info| {
             info.broker_addr_table.into_values().filter(|data| is_other(&data.broker_name)).collect()
         });

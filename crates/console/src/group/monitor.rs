@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use web::health::Failure;
 use web::host::Host;
-use web::views::{Event, Events, Rates, Sample, Status, ViewError};
+use web::views::{Event, Events, Rates, Sample, Status};
 
 use super::snapshot::{Group, Node};
 
@@ -134,7 +134,6 @@ impl Inner {
                 Rates::fetch(&*net, &addr, since_ms, FETCH_TIMEOUT)
             );
             self.update(&id, |tracked| {
-                tracked.node.lacks_rates = matches!(rates, Err(ViewError::Refused { status: 404, .. }));
                 tracked.add_history(events.unwrap_or_default().events, rates.unwrap_or_default().samples);
             });
         }

@@ -31,8 +31,6 @@ pub struct Node {
     pub events: Arc<Vec<Event>>,
     /// Oldest first.
     pub samples: Arc<Vec<Sample>>,
-    /// Whether it runs a build without `/rates`.
-    pub lacks_rates: bool,
 }
 
 impl Node {

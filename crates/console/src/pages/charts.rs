@@ -77,9 +77,6 @@ pub fn render(cx: &Context, nodes: &[Node], terms: &[Term<'_>]) -> Markup {
                     (tr!(lang, "{choice} min", "{choice} 分钟"))
                 }
             } }
-            @for Node { id, .. } in nodes.iter().filter(|node| node.lacks_rates) {
-                span.muted { (tr!(lang, "{id} runs an older build, and is missing from the charts.", "{id} 运行的是旧版本，未计入图表。")) }
-            }
         }
         div #charts .columns { @for chart in charts { (chart) } }
     }

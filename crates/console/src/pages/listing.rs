@@ -79,8 +79,8 @@ pub fn rates_note(lang: Lang, silent_nodes: &[String]) -> Markup {
         } @else {
             (notice(Tone::Warning, tr!(
                 lang,
-                "Rates and subscriptions leave out {nodes}: not responding, or running an older build.",
-                "速率和订阅关系不包含 {nodes}：节点无响应，或运行的是旧版本。"
+                "Rates and subscriptions leave out {nodes}: not responding.",
+                "速率和订阅关系不包含 {nodes}：节点无响应。"
             )))
         }
     }

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::group::terms::terms;
 use crate::group::{Group, Node};
 use crate::page::{Page, PageError};
-use crate::ui::widgets::{Tone, command, facts, notice, or_unknown, panel, server_text};
+use crate::ui::widgets::{Tone, command, facts, notice, panel, server_text};
 use crate::ui::{Lang, alarm, condition, format};
 
 const REFRESH_MS: u64 = 1_000;
@@ -111,9 +111,8 @@ fn replication(cx: &Context, health: &Health<'_>, node: &Node, status: &Status) 
 fn storage(lang: Lang, status: &Status) -> Markup {
     let log = &status.commitlog;
     let size = |to: u64, from: u64| html! { (format::bytes(to.saturating_sub(from))) };
-    let retention = status
-        .retention_hours
-        .map(|hours| tr!(lang, "{hours} h, or less if the disk fills up", "{hours} 小时；磁盘将满时会缩短"));
+    let hours = status.retention_hours;
+    let retention = tr!(lang, "{hours} h, or less if the disk fills up", "{hours} 小时；磁盘将满时会缩短");
     let (connections, held_pulls) = (format::count(status.connections), format::count(status.held_pulls));
     let clients = tr!(
         lang,
@@ -121,16 +120,13 @@ fn storage(lang: Lang, status: &Status) -> Markup {
         "{connections}，其中有 {held_pulls} 个挂起的拉取请求"
     );
     let rows = [
-        (
-            lang.pick("Disk", "磁盘"),
-            node_state::disk_usage(lang, status.disk.as_ref(), status.is_own_disk_full()),
-        ),
+        (lang.pick("Disk", "磁盘"), node_state::disk_usage(lang, status.disk.as_ref(), status.own_disk_full)),
         (lang.pick("Log size", "日志大小"), size(log.appended, log.min)),
         (
             lang.pick("Commitlog offsets", "CommitLog 偏移量"),
             html! { (number(log.min)) " – " (number(log.appended)) },
         ),
-        (lang.pick("Retention", "保留时长"), or_unknown(lang, retention)),
+        (lang.pick("Retention", "保留时长"), html! { (retention) }),
         (lang.pick("Flush mode", "刷盘方式"), html! { span.mono { (status.flush) } }),
         (lang.pick("Not flushed yet", "尚未刷盘"), size(log.appended, log.flushed)),
         (lang.pick("Connections", "连接数"), html! { (clients) }),

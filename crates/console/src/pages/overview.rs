@@ -49,7 +49,7 @@ fn card(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
         (lang.pick("Lag", "复制延迟"), node_state::replication_lag(lang, health, node)),
         (
             lang.pick("Disk", "磁盘"),
-            node_state::disk_usage(lang, disk, status.is_some_and(web::views::Status::is_own_disk_full)),
+            node_state::disk_usage(lang, disk, status.is_some_and(|status| status.own_disk_full)),
         ),
         (
             lang.pick("Connections", "连接数"),
@@ -90,8 +90,8 @@ fn counts(cx: &Context, status: Option<&Status>) -> Markup {
         (lang.pick("Topics, incl. internal", "主题（含内部）"), count(|status| status.topics)),
         (lang.pick("Groups, incl. internal", "消费者组（含内部）"), count(|status| status.groups)),
         (lang.pick("Log size", "日志大小"), or_unknown(lang, log_bytes.map(format::bytes))),
-        (lang.pick("Delayed messages", "定时消息"), count(|status| status.pending_timers)),
+        (lang.pick("Delayed messages", "定时消息"), count(|status| Some(status.pending_timers))),
         (lang.pick("Open transactions", "未决事务"), count(|status| Some(status.half_messages))),
-        (lang.pick("Popped, not acked", "已 Pop 未确认"), count(|status| status.leases)),
+        (lang.pick("Popped, not acked", "已 Pop 未确认"), count(|status| Some(status.leases))),
     ])
 }

@@ -57,7 +57,7 @@ fn wipe(lang: Lang, group: &Group) -> Option<String> {
 /// The reason that a leader turns clients away, which matters more than how many failures it survives.
 fn rejection(lang: Lang, leader: &Status) -> Option<String> {
     let bits = leader.broker_permission.map_or(perm::READ_WRITE, |bits| bits as i32);
-    if leader.is_own_disk_full() {
+    if leader.own_disk_full {
         Some(tr!(lang, "Its disk is full, so sends are rejected.", "其磁盘已满，发送请求将被拒绝。"))
     } else if leader.disk_full {
         Some(tr!(

@@ -152,7 +152,7 @@ impl GroupSessions {
             match response.parse::<Option<String>>() {
                 Ok(Some(name)) => poll.copies += usize::from(name == user),
                 Ok(None) => poll.lacking.push(addr.clone()),
-                Err(_) => {} // an older build, or a console that is off
+                Err(_) => {} // a console that is off
             }
             if poll.copies >= majority {
                 deadline = deadline.min(Instant::now() + STRAGGLER_TIMEOUT);

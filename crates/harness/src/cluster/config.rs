@@ -89,8 +89,6 @@ pub(super) enum Port {
     /// The VIP channel, which is always two below `Remoting`.
     Vip = 0,
     Remoting = 2,
-    /// The group's second name, which is always one above `Remoting`.
-    Second = 3,
     Http = 4,
     Raft = 5,
     Grpc = 6,

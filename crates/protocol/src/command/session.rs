@@ -21,7 +21,7 @@ pub const CLOSE_SESSION: i32 = 7_104;
 /// All of these codes.
 pub const CODES: RangeInclusive<i32> = WATCH_LEADER..=CLOSE_SESSION;
 
-/// A field beside [`WatchResponse`]: whether clients need credentials. Absent from older builds.
+/// A field beside [`WatchResponse`]: whether clients need credentials.
 pub const ENFORCES_ACCESS: &str = "enforcesAccess";
 
 /// A field beside [`WatchResponse`]: why the node refuses this proxy's address. Absent if it does not.
@@ -32,7 +32,7 @@ pub const HAS_USERS: &str = "hasUsers";
 /// A field beside [`WatchResponse`]: the names in the node's certificate, separated by semicolons. Present only if
 /// its TLS authenticates neither side: the certificate is generated, and clients are not asked for one.
 pub const GENERATED_NAMES: &str = "generatedNames";
-/// A field beside [`WatchResponse`]: whether TLS clients need a certificate. Absent from older builds.
+/// A field beside [`WatchResponse`]: whether TLS clients need a certificate.
 pub const REQUIRES_CERTIFICATE: &str = "requiresCertificate";
 
 /// A field beside [`OpenRequest`] or [`WatchRequest`]: the connection has the client's address, and the proxy lets that
@@ -61,7 +61,7 @@ header! {
         pub is_trusted: bool => "trusted",
         /// The port on which the node serves gRPC; absent if it serves none.
         pub grpc_port: Option<i32> => "grpcPort",
-        /// Whether the node is caught up with its group and has disk space; absent from older builds.
+        /// Whether the node is caught up with its group and has disk space.
         pub is_ready: Option<bool> => "ready",
         /// The client addresses of the group's voters, separated by semicolons. Only a leader that knows them
         /// all reports them.

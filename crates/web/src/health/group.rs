@@ -143,7 +143,7 @@ impl<'a> Health<'a> {
             _ if self.leader.is_none() => Condition::Leaderless,
             _ if self.peer(id).is_some_and(|peer| peer.error.is_some()) => Condition::CutOff,
             Status { ready: false, .. } => Condition::CatchingUp,
-            _ if status.is_own_disk_full() => Condition::DiskFull,
+            _ if status.own_disk_full => Condition::DiskFull,
             _ if self.newest.is_some_and(|newest| newest.is_leaving(id)) => Condition::Leaving,
             Status { drained_in_ms: Some(_), .. } => Condition::Draining,
             _ if status.has_alarm(AlarmKind::PartialCopy) => Condition::PartialCopy,
@@ -163,7 +163,7 @@ impl<'a> Health<'a> {
             Some(newest) if is_in(&newest.removed_members) => Some(Condition::Removed),
             Some(newest) if newest.is_leaving(id) => Some(Condition::Leaving),
             _ if status.fatal.is_some() || status.halted.is_some() => None,
-            _ if status.is_own_disk_full() => Some(Condition::DiskFull),
+            _ if status.own_disk_full => Some(Condition::DiskFull),
             Some(newest) if is_in(&newest.learners) => Some(Condition::Learner),
             Some(_) => Some(Condition::NotAdded),
         }
@@ -376,7 +376,7 @@ mod tests {
     fn a_leader_is_not_blamed_for_the_disk_of_its_follower() {
         let mut group = healthy();
         let leader = status(&mut group, 0);
-        (leader.disk_full, leader.own_disk_full) = (true, Some(false));
+        (leader.disk_full, leader.own_disk_full) = (true, false);
         assert_eq!(group.health().condition("n0"), Condition::Leader);
     }
 

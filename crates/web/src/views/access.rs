@@ -24,7 +24,7 @@ pub struct Access {
     pub clients: Vec<String>,
     /// When the node started recording denials, in milliseconds since the epoch.
     pub since_ms: u64,
-    /// How long denials have been recorded without a gap or a clear, in milliseconds. Older builds omit it.
+    /// How long denials have been recorded without a gap or a clear, in milliseconds.
     pub covered_ms: Option<u64>,
     /// When the node's TLS certificate expires, in milliseconds since the epoch. `None` for a generated
     /// certificate.
@@ -101,7 +101,7 @@ impl Access {
     /// Fetches the view from a node.
     ///
     /// # Errors
-    /// If there is no response, an error status (404 from an older build), or a malformed body.
+    /// If there is no response, an error status, or a malformed body.
     pub async fn fetch(net: &dyn Net, addr: &str, timeout: Duration) -> Result<Self, ViewError> {
         fetch_view(net, addr, "/access", timeout).await
     }

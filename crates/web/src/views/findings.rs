@@ -80,7 +80,7 @@ pub enum AlarmKind {
     Configuration,
     /// The broker has given up on transactions that their producers have yet to resolve.
     AbandonedTransactions,
-    /// An older build reports no kind, and a newer one may have more.
+    /// Any other, such as a kind that only a newer build knows.
     #[serde(other)]
     Other,
 }

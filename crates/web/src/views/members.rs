@@ -52,7 +52,7 @@ pub struct GroupMember {
     pub voter: bool,
     /// How many committed entries it lacks; `None` if unknown.
     pub lag_entries: Option<u64>,
-    /// The build's version; `None` if it does not respond, or is too old to say.
+    /// The build's version; `None` if it does not respond.
     pub version: Option<String>,
     /// Whether it responds, has caught up, and is fit to serve.
     pub healthy: bool,
@@ -125,7 +125,7 @@ impl Members {
     /// Fetches the view from a node.
     ///
     /// # Errors
-    /// If there is no response, an error status (404 from an older build), or a malformed body.
+    /// If there is no response, an error status, or a malformed body.
     pub async fn fetch(net: &dyn Net, addr: &str, timeout: Duration) -> Result<Self, ViewError> {
         let members: Self = fetch_view(net, addr, "/members", timeout).await?;
         if members.node.is_empty() {

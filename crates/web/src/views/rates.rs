@@ -44,7 +44,7 @@ impl Rates {
     /// Fetches a node's samples after `since_ms`.
     ///
     /// # Errors
-    /// If there is no response, an error status (404 from an older build), or a malformed body.
+    /// If there is no response, an error status, or a malformed body.
     pub async fn fetch(
         net: &dyn Net,
         addr: &str,

@@ -8,7 +8,7 @@ use super::leader::{MemberChanges, STEP_TIMEOUT};
 use crate::error::{ChangeError, ReadIndexError};
 use crate::membership::change::{ChangePlan, GroupState, MemberChange, PlanStatus, Refusal, record_former};
 use crate::membership::member::Member;
-use crate::membership::roster::{PeerAddress, ROSTER_SINCE, Roster};
+use crate::membership::roster::{PeerAddress, Roster};
 use crate::network::messages::Hello;
 use crate::network::{PeerError, confirm_leadership};
 use crate::peer_handler::Candidate;
@@ -49,7 +49,9 @@ impl MemberChanges {
     /// Confirms that this node leads and knows the latest roster, and returns the term.
     async fn confirm(&self) -> Result<u64, ChangeError> {
         match confirm_leadership(&self.raft, &self.network, STEP_TIMEOUT).await {
-            Ok(_) if self.network.is_halted() => Err(ChangeError::NotLeader { leader: None }),
+            Ok(_) if self.network.is_halted() || self.views.borrow().awaits_level() => {
+                Err(ChangeError::NotLeader { leader: None })
+            }
             Ok(confirmed) => Ok(confirmed.term),
             Err(ReadIndexError::NotLeader { leader }) => Err(ChangeError::NotLeader { leader }),
             Err(ReadIndexError::Stopped) => Err(ChangeError::Stopped),
@@ -59,10 +61,6 @@ impl MemberChanges {
 
     /// Returns the effect of `request`, and the roster that begins it.
     async fn prepare(&self, request: &MemberChange) -> Result<(ChangePlan, Roster), Refusal> {
-        let level = self.network.level.group();
-        if level < ROSTER_SINCE {
-            return Err(Refusal::Level(level));
-        }
         if !self.has_peers {
             return Err(Refusal::SingleNode);
         }
@@ -97,7 +95,7 @@ impl MemberChanges {
         }
         plan.newcomer_error = found.err().map(|error| match error {
             PeerError::NoWelcome(_) => {
-                format!("{error}; it is not a peer port, or the node runs an older release")
+                format!("{error}; it is not a peer port")
             }
             PeerError::Rejected(reason) => format!("it rejects the leader: \"{reason}\""),
             error => error.to_string(),

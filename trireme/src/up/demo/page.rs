@@ -355,7 +355,7 @@ fn detail(lang: Lang, node: &NodeView) -> String {
         };
     };
     match node.status.as_ref().ok() {
-        Some(status) if status.is_own_disk_full() => {
+        Some(status) if status.own_disk_full => {
             tr!(lang, "pid {pid} · the disk is full", "进程 {pid} · 磁盘已满")
         }
         Some(status) => {

@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use protocol::command::route::{
-    BrokerData, GRPC_FIELD, GrpcGroup, GrpcRoute, MISSING_GROUPS_FIELD, QueueData, TopicRouteData,
+    BrokerData, GRPC_FIELD, GrpcGroup, GrpcRoute, MISSING_GROUPS_FIELD, TopicRouteData,
 };
-use protocol::{Command, RequestCode, ResponseCode as code, names, perm};
+use protocol::{Command, RequestCode, ResponseCode as code, perm};
 use settings::Endpoint;
 use tracing::{debug, warn};
 
@@ -116,11 +116,7 @@ fn read_groups(node: &Node, response: &Command) -> Option<Groups> {
     let port = node.config.network.grpc_listen?.port();
     let brokers: BTreeMap<_, _> =
         route.broker_datas.iter().map(|broker| (&broker.broker_name, broker)).collect();
-    // A RocketMQ broker could have a name that looks like a second name, but a real one is never readable.
-    let is_second_name = |queues: &QueueData| {
-        names::first_name(&queues.broker_name).is_some() && !perm::is_readable(queues.perm)
-    };
-    let groups = route.queue_datas.iter().filter(|queues| !is_second_name(queues)).map(|queues| {
+    let groups = route.queue_datas.iter().map(|queues| {
         let name = &queues.broker_name;
         let is_assumed = grpc.is_none();
         let grpc = match &mut grpc {

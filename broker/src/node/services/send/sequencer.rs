@@ -27,9 +27,6 @@ pub struct Sequencer {
     pub settle_wakeup: Notify,
     /// Wakes `forward.rs` when there are sends to forward.
     pub forward_wakeup: Notify,
-    /// Cloned by every in-flight send that started before the group supported sequence numbers. Nothing is
-    /// admitted until they have all finished.
-    pub legacy_sends: Arc<()>,
     /// Keeps each connection's sends in order before they reach the sequencer.
     pub lanes: Lanes,
 }
@@ -118,7 +115,6 @@ impl Sequencer {
             state: Mutex::default(),
             settle_wakeup: Notify::new(),
             forward_wakeup: Notify::new(),
-            legacy_sends: Arc::default(),
             lanes: Lanes::default(),
         }
     }
@@ -130,7 +126,7 @@ impl Sequencer {
     /// Whether sends for the leader of `term` can be admitted now. `is_dequeued` is true for sends that come
     /// from the head of the queue.
     pub fn admits(&self, state: &mut SequencerState, term: u64, is_dequeued: bool) -> bool {
-        if Arc::strong_count(&self.legacy_sends) > 1 || (!is_dequeued && state.has_backlog()) {
+        if !is_dequeued && state.has_backlog() {
             return false;
         }
         if state.term < term && state.in_flight.is_empty() {

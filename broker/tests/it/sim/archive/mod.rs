@@ -54,7 +54,7 @@ impl Fixture {
         cluster.start_all().await;
         let fixture = Self { cluster, client, quiet: BTreeMap::new(), has_light_queues: false };
         fixture.limit_disks();
-        wait("the feature level rises", || fixture.nodes().all(|node| node.group.has_archive())).await;
+        wait("all nodes serve", || fixture.nodes().all(|node| node.group.is_caught_up())).await;
         fixture
             .submit(Change::PutGroups { groups: vec![GroupConfig::new(GROUP)], only_new: false, now_ms: 1 })
             .await;

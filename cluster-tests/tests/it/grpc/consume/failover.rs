@@ -51,14 +51,8 @@ async fn polls_handles_and_renewals_survive_the_leader() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn leases_are_long_before_renewal_exists_and_permissions_apply() {
-    let mut options = ClusterOptions::new("grpc-consume-old");
-    options.old_nodes = (0..3).map(|node| (node, 8)).collect();
-    let stage = Stage::start(options).await;
-    let cluster = &stage.group.cluster;
-    let has_level =
-        async || (cluster.status(stage.follower).await.ok()?.feature_level.group == 8).then_some(());
-    eventually("feature level 8", WAIT_TIMEOUT, has_level).await;
+async fn permissions_apply_to_receives_and_to_their_receipts() {
+    let stage = Stage::start(ClusterOptions::new("grpc-consume-users")).await;
     let anonymous = stage.prepare("app", &["kept", "abandoned"]).await;
     enforce(&stage).await;
     let is_enforced = async || (!anonymous.route("app").await.status?.is_ok()).then_some(());

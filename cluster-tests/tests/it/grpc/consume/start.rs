@@ -6,7 +6,7 @@ use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
 use protocol::command::admin::SubscriptionGroupConfig;
 use protocol::{Command, RequestCode};
 
-use super::{Stage, collect, polling, simple};
+use super::{Stage, collect, simple};
 use crate::fixture::{GROUP, REQUEST_TIMEOUT};
 use crate::grpc::support::{GrpcClient, Telemetry, assert_code, consumer_settings, message};
 
@@ -108,19 +108,5 @@ async fn a_disabled_group_keeps_its_start_after_its_first_consumer_has_left() {
     stage.create_group(NAME, false, 16).await;
     let other = stage.connect(stage.follower, "other").await;
     receive_bodies(&other, &[&["old"], &BODIES[..]].concat()).await;
-    stage.group.cluster.finish().await.unwrap();
-}
-
-#[tokio::test]
-#[ignore = "slow"]
-async fn a_consumer_starts_before_the_feature_level_allows_pops() {
-    let mut options = ClusterOptions::new("grpc-no-pops");
-    options.old_nodes = vec![(2, 4)];
-    let stage = Stage::start(options).await;
-    let client = stage.prepare(NAME, &[]).await;
-    stage.group.cluster.wait_until_idle().await;
-    subscribe(&client).await;
-    let received = client.receive(&polling(simple(NAME), 1_000)).await;
-    assert!(assert_code(received.status.as_ref(), Code::TooManyRequests).contains("feature level"));
     stage.group.cluster.finish().await.unwrap();
 }

@@ -5,12 +5,11 @@ use grpc::messages::{
     Code, MessageQueue, MessageType, Permission, QueryAssignmentRequest, QueryAssignmentResponse,
     RecallMessageRequest, RecallMessageResponse,
 };
-use harness::views::Consistency;
 use harness::{Cluster, ClusterOptions, ClusterView, GROUP_NAME, WAIT_TIMEOUT, eventually};
 use protocol::command::access::UserInfo;
 
-use super::{addrs, assigned_ids, connect, members, topic, wait_for_addrs, wait_for_code, wait_for_route};
-use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup, permit, wait_for_alarm};
+use super::{addrs, assigned_ids, connect, members, topic, wait_for_code, wait_for_route};
+use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup, wait_for_alarm};
 use crate::grpc::send::delayed;
 use crate::grpc::support::{assert_code, endpoints, message, message_with, receive_request, resource};
 
@@ -92,7 +91,7 @@ async fn message_groups_keep_their_positions_while_a_broker_group_is_down() {
 
 #[tokio::test]
 async fn every_group_gives_the_same_route_even_without_a_name_server() {
-    let group = TestGroup::start_with(ClusterOptions::new("grpc-groups").with("secondName", true)).await;
+    let group = TestGroup::start("grpc-groups").await;
     let (cluster, leader) = (&group.cluster, group.wait_for_convergence().await);
     let other = start_other(cluster, OTHER, ("grpcEndpoints", "mq.example:8081")).await;
     let plain = start_other(cluster, "Plain", ("grpcServerPort", "0")).await;
@@ -227,53 +226,6 @@ async fn the_groups_that_a_consumer_does_not_reach_count_as_its_lag() {
     for cluster in [plain, hidden, group.cluster] {
         cluster.finish().await.unwrap();
     }
-}
-
-#[tokio::test]
-#[ignore = "needs release 0.1.0"]
-async fn a_node_of_release_0_1_is_left_out_until_it_is_upgraded() {
-    let _permit = permit().await;
-    let released = harness::binary::released_0_1().unwrap();
-    let cluster = Cluster::prepare(ClusterOptions::new("grpc-mixed")).await.unwrap();
-    cluster.set_binary(1, released.clone());
-    cluster.set_namesrv_binary(released);
-    cluster.start_namesrv().await.unwrap();
-    for node in 0..3 {
-        cluster.start_node(node).await.unwrap();
-    }
-    let leader = cluster.wait_for("a leader", ClusterView::converged).await;
-    if leader == 1 {
-        cluster.transfer_leader(1, 0).await.unwrap();
-    }
-    let admin = Admin::start(cluster.namesrv_addr().as_str()).await.unwrap();
-    admin.create_topic_at(&cluster.broker_addr(0), &topic(TOPIC, 3, 3, None)).await.unwrap();
-    let java = connect(&cluster, 2).await;
-    wait_for_addrs(&java, &members(&cluster, [0, 2])).await;
-
-    // The old node still reads the handshake of the new ones, and gets no call that it cannot decode.
-    eventually("the old node to know the leader's address", WAIT_TIMEOUT, async || {
-        cluster
-            .query_leader(1, Consistency::Local)
-            .await
-            .ok()?
-            .addr
-            .filter(|addr| *addr != cluster.broker_addr(1))
-    })
-    .await;
-    let log = harness::files::read(&cluster.dir().join("n1.1.log")).unwrap();
-    assert!(!log.contains("peer-request"), "{log}");
-
-    // The old name server passes on no gRPC addresses, and the assumed one is the asking node's own.
-    let other = start_other(&cluster, OTHER, ("traceOn", "true")).await;
-    admin.create_topic_at(&other.broker_addr(0), &topic(TOPIC, 1, 1, None)).await.unwrap();
-    assert_eq!(names(&connect(&other, 0).await.route(TOPIC).await.message_queues), [OTHER]);
-    other.finish().await.unwrap();
-
-    cluster.stop(1).await.unwrap();
-    cluster.set_binary(1, tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap());
-    cluster.start_node(1).await.unwrap();
-    wait_for_addrs(&connect(&cluster, 2).await, &members(&cluster, 0..3)).await;
-    cluster.finish().await.unwrap();
 }
 
 #[tokio::test]

@@ -66,7 +66,7 @@ impl Census {
         let (mut count, mut newest_ms) = (0, 0);
         for group in admin.topic_route(topic).await?.broker_datas {
             let name = &group.broker_name;
-            if names::first_name(name).is_some() || self.failures.contains_key(name) {
+            if self.failures.contains_key(name) {
                 continue;
             }
             let stats = match group.leader_addr() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
-use web::views::{ChangePlan, ChangeRefusal, ErrorBody, Members, ViewError};
+use web::views::{ChangePlan, ChangeRefusal, ErrorBody, Members};
 
 use crate::commands::leader::{NodeSelector, post};
 use crate::commands::survey::collect_rows;
@@ -89,7 +89,6 @@ impl Group {
                     return Ok(members);
                 }
                 Ok(members) => stale = stale.or(Some(members)),
-                Err(ViewError::Refused { status: 404, .. }) => errors.push(too_old(addr)),
                 Err(error) => errors.push(error.to_string()),
             }
         }
@@ -115,7 +114,6 @@ impl Group {
                         .parse()
                         .map_err(|error| refusal(format!("bad response from {addr}: {error}")));
                 }
-                Ok(response) if response.status == 404 => return Err(refusal(too_old(addr))),
                 Ok(response) => {
                     let error = ErrorBody::from_response(&response).error;
                     if response.status < 500 {
@@ -128,8 +126,4 @@ impl Group {
         }
         Err(PostError::Unavailable(errors.join("; ")))
     }
-}
-
-fn too_old(addr: &str) -> String {
-    format!("{addr} runs an older build that cannot list or change members; upgrade all nodes first")
 }

@@ -102,9 +102,6 @@ pub(super) fn settings(source: &Side, target: &Side) -> Vec<Concern> {
         Concern::new(name, format!("it is {old}, but {new}"))
     };
     let mut concerns: Vec<_> = lower.chain(off).chain(unequal).map(describe).collect();
-    if target.is_on("secondName") {
-        concerns.push(Concern::new("secondName", "it adds queues to the routes, and so moves keys"));
-    }
     if source.setting(CLEAN_FORCIBLY) == "false" && target.is_on(CLEAN_FORCIBLY) {
         concerns.push(describe(CLEAN_FORCIBLY));
     }

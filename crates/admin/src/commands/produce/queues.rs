@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
-use client::protocol::names;
 use client::{MessageQueue, Producer};
 use serde::Deserialize;
 
@@ -41,12 +40,12 @@ impl WritableQueues {
 
     /// Finds queue `id` of the broker group `broker`, which may be omitted if there is only one.
     pub(super) fn find(&self, id: i32, broker: Option<&str>) -> anyhow::Result<&MessageQueue> {
-        let mut queues = self.by_id.get(&id).into_iter().flatten().filter(|queue| {
-            broker.map_or_else(
-                || names::first_name(&queue.broker_name).is_none(),
-                |name| queue.broker_name == name,
-            )
-        });
+        let mut queues = self
+            .by_id
+            .get(&id)
+            .into_iter()
+            .flatten()
+            .filter(|queue| broker.is_none_or(|name| queue.broker_name == name));
         let (topic, first) = (&self.topic, queues.next());
         ensure!(
             queues.next().is_none(),

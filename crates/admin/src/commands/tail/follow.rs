@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use client::protocol::ResponseCode;
 use client::protocol::reason::Reason;
-use client::protocol::{ResponseCode, names};
 use client::{
     ClientError, MessageQueue, PullConsumer, PullOptions, PullResult, PullStatus, QueueRange, Selector,
     StoredMessage,
@@ -277,9 +277,7 @@ impl<'a> Follower<'a> {
             sleep(NEW_QUEUES_INTERVAL).await;
             let mut found = Vec::new();
             for queue in consumer.queues(topic).await.unwrap_or_default() {
-                // A second name repeats the queues of its group.
                 if !known.contains(&queue)
-                    && names::first_name(&queue.broker_name).is_none()
                     && let Ok(offset) = consumer.offset_at(&queue, from_ms).await
                 {
                     found.push((queue, offset));

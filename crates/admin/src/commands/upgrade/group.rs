@@ -1,7 +1,10 @@
 //! The upgrade state of one group, and the decisions that follow from it.
 
-/// The highest feature level of any release that ignores `upgrade hold`.
-const IGNORES_HOLD_LEVEL_MAX: u16 = 8;
+/// The lowest feature level at which this version serves. As the leader, it raises a lower one despite a hold.
+pub(super) const LEVEL_MIN: u16 = 10;
+/// What to do about a group below [`LEVEL_MIN`].
+pub(super) const LOW_LEVEL_ADVICE: &str =
+    "restart any node whose file has holdFeatureLevel without that, and run `upgrade finalize`";
 
 /// One broker group.
 #[derive(Debug)]
@@ -34,8 +37,6 @@ pub(super) struct NodeState {
     /// Whether it believes that it is the leader.
     pub(super) is_leader: bool,
     pub(super) build: Option<Build>,
-    /// Whether its file sets `holdFeatureLevel`.
-    pub(super) file_holds: Option<bool>,
     /// Why something is unknown.
     pub(super) error: Option<String>,
 }
@@ -46,8 +47,6 @@ pub(super) struct Build {
     pub(super) version: String,
     /// The highest feature level that it supports.
     pub(super) level: u16,
-    /// Whether it respects `upgrade hold` when it leads.
-    pub(super) obeys_hold: bool,
 }
 
 impl GroupState {
@@ -62,27 +61,6 @@ impl GroupState {
         self.nodes.iter().filter_map(NodeState::level).max().unwrap_or(0)
     }
 
-    /// The nodes whose files are known to hold the level.
-    pub(super) fn file_holders(&self) -> Vec<&str> {
-        self.nodes
-            .iter()
-            .filter(|node| node.file_holds == Some(true))
-            .map(|node| node.name.as_str())
-            .collect()
-    }
-
-    /// Whether the level stays where it is whichever node leads, or `None` if that is unknown.
-    pub(super) fn is_held(&self) -> Option<bool> {
-        let confirmed = self.confirmed.as_ref()?;
-        let holds = |node: &NodeState| node.holds(confirmed.level, confirmed.is_held);
-        let answers: Vec<_> = self.nodes.iter().map(holds).collect();
-        if answers.contains(&Some(false)) {
-            Some(false)
-        } else {
-            answers.iter().all(Option::is_some).then_some(true)
-        }
-    }
-
     /// Whether a node runs a build above the group's level, which an older one could replace. `None` if unknown.
     pub(super) fn can_roll_back(&self) -> Option<bool> {
         let is_ahead = self.highest_level() > self.confirmed.as_ref()?.level;
@@ -91,7 +69,7 @@ impl GroupState {
 
     /// Everything that could not be determined.
     pub(super) fn unknowns(&self) -> Vec<String> {
-        let nodes = self.nodes.iter().filter(|node| node.build.is_none() || node.file_holds.is_none());
+        let nodes = self.nodes.iter().filter(|node| node.build.is_none());
         let nodes = nodes.map(|node| {
             format!("{} is unknown ({})", node.name, node.error.as_deref().unwrap_or("no response"))
         });
@@ -101,34 +79,21 @@ impl GroupState {
     /// Why a hold would not be reliable.
     pub(super) fn hold_obstacles(&self) -> Vec<String> {
         let Some(Confirmed { level, .. }) = self.confirmed else { return self.unknowns() };
-        let obstacle = |node: &NodeState| match node.holds(level, true) {
-            Some(true) => None,
-            Some(false) => Some(format!(
-                "{} runs a build that ignores holds and could raise the feature level above {level}; set \
-                 holdFeatureLevel=true in its file and restart it",
-                node.name
-            )),
-            None => Some(format!(
-                "{} is unknown, and might raise the feature level above {level}; run `status` to see why",
-                node.name
-            )),
-        };
-        self.nodes.iter().filter_map(obstacle).collect()
+        Vec::from_iter(
+            (level < LEVEL_MIN).then(|| format!("feature level {level} cannot be held; {LOW_LEVEL_ADVICE}")),
+        )
     }
 
     /// Why the level cannot rise to that of the newest build. A node that is down counts, because it may be
-    /// in the middle of a rollback.
+    /// in the middle of a rollback. A group below [`LEVEL_MIN`] only has to reach that, so that upgraded nodes can serve.
     pub(super) fn finalize_obstacles(&self) -> Vec<String> {
-        let (mut obstacles, highest) = (self.unknowns(), self.highest_level());
-        for NodeState { name, build, file_holds, .. } in &self.nodes {
+        let is_low = self.confirmed.as_ref().is_some_and(|confirmed| confirmed.level < LEVEL_MIN);
+        let (mut obstacles, highest) =
+            (self.unknowns(), if is_low { LEVEL_MIN } else { self.highest_level() });
+        for NodeState { name, build, .. } in &self.nodes {
             if let Some(Build { version, level, .. }) = build.as_ref().filter(|build| build.level < highest) {
                 obstacles.push(format!(
                     "{name} runs {version}, which supports feature level {level} but not {highest}; upgrade it first"
-                ));
-            }
-            if *file_holds == Some(true) {
-                obstacles.push(format!(
-                    "the file of {name} sets holdFeatureLevel=true; remove that and restart it"
                 ));
             }
         }
@@ -140,76 +105,44 @@ impl NodeState {
     fn level(&self) -> Option<u16> {
         self.build.as_ref().map(|build| build.level)
     }
-
-    /// Whether it would leave the group at `level` as the leader, now and after an upgrade. `has_hold` says
-    /// whether `upgrade hold` is in force. `None` if unknown.
-    fn holds(&self, level: u16, has_hold: bool) -> Option<bool> {
-        let is_bound = match &self.build {
-            Some(build) => build.obeys_hold || build.level <= level,
-            None => level >= IGNORES_HOLD_LEVEL_MAX,
-        };
-        if has_hold && is_bound { Some(true) } else { self.file_holds }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A group from one word for each node: its level, then `o` if it ignores holds and `f` if its file holds.
-    /// `?` is a node that is down.
-    fn group(level: u16, is_held: bool, nodes: &str) -> GroupState {
+    /// A group whose nodes support these levels. `?` is a node that is down.
+    fn group(level: u16, nodes: &str) -> GroupState {
         let node = |(index, word): (usize, &str)| {
-            let level = word.trim_end_matches(['o', 'f']).parse().ok();
-            let build =
-                level.map(|level| Build { version: "v".into(), level, obeys_hold: !word.contains('o') });
-            let file_holds = level.map(|_| word.contains('f'));
-            NodeState { name: format!("n{index}"), build, file_holds, ..NodeState::default() }
+            let build = word.parse().ok().map(|level| Build { version: "v".into(), level });
+            NodeState { name: format!("n{index}"), build, ..NodeState::default() }
         };
-        let confirmed = Confirmed { leader: "n0".into(), client_addr: String::new(), level, is_held };
+        let confirmed = Confirmed { leader: "n0".into(), client_addr: String::new(), level, is_held: true };
         let nodes = nodes.split(' ').enumerate().map(node).collect();
         GroupState { name: "g".into(), nodes, confirmed: Some(confirmed), error: None }
     }
 
     #[test]
-    fn a_hold_is_refused_if_any_node_could_ignore_it() {
-        for (level, nodes, obstacles) in [
-            (8, "8o 8o 8o", 0),
-            (8, "9 8o ?", 0),
-            (5, "5o 5o 9", 0),
-            (1, "8of 8of 8of", 0),
-            (5, "5o 8o 8o", 2),
-            (5, "9 9 ?", 1),
-        ] {
-            assert_eq!(group(level, false, nodes).hold_obstacles().len(), obstacles, "{level}: {nodes}");
-        }
+    fn a_hold_is_refused_only_at_a_level_that_an_upgraded_leader_would_raise() {
+        assert_eq!(group(10, "10 11 ?").hold_obstacles(), [""; 0]);
+        assert_eq!(group(9, "10 10 10").hold_obstacles().len(), 1);
     }
 
     #[test]
-    fn finalize_needs_every_node_on_one_level_and_no_hold_in_a_file() {
-        for nodes in ["9 9 9", "8o 8o 8o"] {
-            assert_eq!(group(8, true, nodes).finalize_obstacles(), [""; 0]);
-        }
-        for (nodes, reason) in
-            [("9 9 8o", "upgrade it first"), ("9 9 ?", "n2 is unknown"), ("9 9 9f", "file of n2")]
-        {
-            let obstacles = group(8, true, nodes).finalize_obstacles();
+    fn finalize_needs_every_node_on_one_level() {
+        assert_eq!(group(10, "11 11 11").finalize_obstacles(), [""; 0]);
+        assert_eq!(group(9, "11 11 10").finalize_obstacles(), [""; 0], "until then, only one node serves");
+        for (nodes, reason) in [("11 11 10", "upgrade it first"), ("11 11 ?", "n2 is unknown")] {
+            let obstacles = group(10, nodes).finalize_obstacles();
             assert!(matches!(&obstacles[..], [only] if only.contains(reason)), "{obstacles:?}");
         }
     }
 
     #[test]
     fn a_node_that_is_down_leaves_open_what_depends_on_it() {
-        for (level, has_hold, nodes, is_held, can_roll_back) in [
-            (8, true, "9 9 ?", Some(true), Some(true)),
-            (8, false, "9f 9f 9f", Some(true), Some(true)),
-            (8, false, "9f 9f 9", Some(false), Some(true)),
-            (8, false, "8of 8of ?", None, None),
-            (5, true, "5o 5o 8o", Some(false), Some(true)),
-            (9, true, "9 9 9", Some(true), Some(false)),
-        ] {
-            let group = group(level, has_hold, nodes);
-            assert_eq!((group.is_held(), group.can_roll_back()), (is_held, can_roll_back), "{nodes}");
+        for (nodes, can_roll_back) in [("11 11 ?", Some(true)), ("10 10 ?", None), ("10 10 10", Some(false))]
+        {
+            assert_eq!(group(10, nodes).can_roll_back(), can_roll_back, "{nodes}");
         }
     }
 }

@@ -1,7 +1,6 @@
 //! `upgrade`: shows, holds and releases the feature level, which decides whether an upgrade can be undone.
 //!
-//! A hold is given before the upgrade, so it must work against a release that knows nothing of holds. It
-//! therefore uses a request and a table that every release has; see [`UPGRADE_HOLD`].
+//! A hold is an entry in the table of forbidden reads; see [`UPGRADE_HOLD`].
 
 mod group;
 mod report;

@@ -2,23 +2,18 @@
 
 use serde_json::{Value, json};
 
-use super::group::{Confirmed, GroupState};
+use super::group::{Confirmed, GroupState, LEVEL_MIN, LOW_LEVEL_ADVICE};
 use crate::report::{Report, Table};
 
 const UNKNOWN: &str = "unknown";
 
-/// What users gain at a feature level, or `None` if it only changes internals.
+/// What users gain at a feature level, or `None` if every serving group has it.
 fn features_of(level: u16) -> Option<&'static str> {
     Some(match level {
-        0..=4 => return None,
-        5 => "transactions, timer messages, pop consumers and deduplication",
-        6 => "ordered sends across a failover, and proxy sessions",
-        7 => "returning a popped message without using up an attempt",
-        8 => "users, and TLS between nodes",
-        9 => {
-            "group-wide retention, freeing full disks by relocation, the shared client registry, lease renewal, and changing members"
+        ..=10 => return None,
+        11 => {
+            "deduplication by content, late commits, ordering of untyped FIFO topics, and changed gRPC filters"
         }
-        10 => "send quotas, retention by topic, object storage, light queues and lite topics",
         _ => "features that are newer than this tool",
     })
 }
@@ -42,7 +37,7 @@ pub(super) fn status(groups: &[GroupState]) -> Report {
             "group": group.name,
             "leader": group.confirmed.as_ref().map(|confirmed| &confirmed.leader),
             "level": level,
-            "held": group.is_held(),
+            "held": group.confirmed.as_ref().map(|confirmed| confirmed.is_held),
             "heldByCommand": group.confirmed.as_ref().map(|confirmed| confirmed.is_held),
             "canRollBack": group.can_roll_back(),
             "featuresOff": features_off,
@@ -58,7 +53,6 @@ fn nodes(group: &GroupState, unknown: &Value) -> Table {
         ("node", "Node"),
         ("version", "Version"),
         ("supportedLevel", "Supports level"),
-        ("heldByFile", "Held by file"),
         ("error", "Error"),
     ]);
     let or_unknown = |value: Value| if value.is_null() { unknown.clone() } else { value };
@@ -67,7 +61,6 @@ fn nodes(group: &GroupState, unknown: &Value) -> Table {
             json!(node.name),
             or_unknown(json!(node.build.as_ref().map(|build| &build.version))),
             or_unknown(json!(node.build.as_ref().map(|build| build.level))),
-            or_unknown(json!(node.file_holds)),
             json!(node.error),
         ]);
     }
@@ -76,38 +69,27 @@ fn nodes(group: &GroupState, unknown: &Value) -> Table {
 
 fn summary(group: &GroupState, features_off: &[&str]) -> String {
     let name = &group.name;
-    let Some(confirmed @ Confirmed { level, .. }) = &group.confirmed else {
+    let Some(Confirmed { level, is_held, .. }) = &group.confirmed else {
         return format!("{name}: the feature level and the hold are {UNKNOWN}");
     };
-    let rollback = match (group.can_roll_back(), group.is_held()) {
-        (Some(true), Some(true)) => format!("possible, to a build that supports level {level}"),
+    if *level < LEVEL_MIN {
+        return format!(
+            "{name} writes feature level {level}, at which nodes of this version serve no clients; {LOW_LEVEL_ADVICE}"
+        );
+    }
+    let rollback = match (group.can_roll_back(), is_held) {
+        (Some(true), true) => format!("possible, to a build that supports level {level}"),
         (Some(true), _) => "possible only until the level rises; run `upgrade hold` to keep it so".to_owned(),
         (Some(false), _) => format!("only to a build that supports level {level}"),
         (None, _) => UNKNOWN.to_owned(),
     };
     let mut lines = vec![
         format!("{name} writes feature level {level}"),
-        format!("held:      {}", describe_hold(group, confirmed)),
+        format!("held:      {}", if *is_held { "yes, by `upgrade hold`" } else { "no" }),
         format!("rollback:  {rollback}"),
     ];
     lines.extend(features_off.iter().map(|features| format!("disabled:  {features}")));
     lines.join("\n  ")
-}
-
-fn describe_hold(group: &GroupState, confirmed: &Confirmed) -> String {
-    let mut sources = Vec::from_iter(confirmed.is_held.then(|| "`upgrade hold`".to_owned()));
-    let files = group.file_holders();
-    if !files.is_empty() {
-        sources.push(format!("holdFeatureLevel on {}", files.join(", ")));
-    }
-    let by = sources.join(" and ");
-    match group.is_held() {
-        Some(true) => format!("yes, by {by}"),
-        Some(false) if sources.is_empty() => "no".to_owned(),
-        Some(false) => format!("not reliably: by {by}, which does not bind every node that could lead"),
-        None if sources.is_empty() => UNKNOWN.to_owned(),
-        None => format!("{UNKNOWN}: by {by}, which may not bind every node that could lead"),
-    }
 }
 
 /// Describes a hold that was set, or would be.

@@ -1,10 +1,9 @@
-//! Queries each group for its nodes' builds, its feature level and its holds.
+//! Queries each group for its nodes' builds, its feature level and its hold.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use protocol::names::UPGRADE_HOLD;
 use tokio::time::sleep;
 use web::views::{Consistency, Leader, Role, Status};
 
@@ -39,10 +38,7 @@ pub(super) async fn groups(
     }
     let mut groups = Vec::new();
     for (name, rows) in rows_by_group {
-        let mut nodes = Vec::new();
-        for row in rows {
-            nodes.push(node_state(context, row).await);
-        }
+        let nodes: Vec<_> = rows.into_iter().map(node_state).collect();
         let (confirmed, error) = match confirm(context, &nodes).await {
             Ok(confirmed) => (Some(confirmed), None),
             Err(error) => (None, Some(format!("{error:#}"))),
@@ -52,30 +48,14 @@ pub(super) async fn groups(
     Ok(groups)
 }
 
-async fn node_state(context: &Context, row: NodeRow) -> NodeState {
+fn node_state(row: NodeRow) -> NodeState {
     let name = if row.node.is_empty() { row.http.clone() } else { row.node };
     let node = NodeState { name, http: row.http, ..NodeState::default() };
     let Some(status) = row.status else {
         return NodeState { error: row.problems.into_iter().next(), ..node };
     };
-    let (file_holds, error) = match file_holds(context, &status).await {
-        Ok(file_holds) => (Some(file_holds), None),
-        Err(error) => (None, Some(format!("{error:#}"))),
-    };
-    let build = Build {
-        version: status.version,
-        level: status.feature_level.build,
-        obeys_hold: status.feature_level.held.is_some(),
-    };
-    NodeState { build: Some(build), is_leader: status.role == Role::Leader, file_holds, error, ..node }
-}
-
-async fn file_holds(context: &Context, status: &Status) -> anyhow::Result<bool> {
-    if let Some(file_holds) = status.feature_level.held_by_file {
-        return Ok(file_holds);
-    }
-    let config = context.admin().await?.broker_config_at(&status.remoting).await;
-    Ok(config.context("cannot read its configuration")?.lines().any(|line| line == "holdFeatureLevel=true"))
+    let build = Build { version: status.version, level: status.feature_level.build };
+    NodeState { build: Some(build), is_leader: status.role == Role::Leader, ..node }
 }
 
 /// Reads the group's level and hold linearizably, from the leader if possible.
@@ -107,12 +87,10 @@ async fn confirm_at(context: &Context, http: &str) -> anyhow::Result<Confirmed> 
         ensure!(context.monotonic() < deadline, "{} has not caught up with the leader", status.node);
         sleep(APPLY_POLL_INTERVAL).await;
     };
-    let is_held = if let Some(is_held) = status.feature_level.held {
-        is_held
-    } else {
-        let groups = context.admin().await?.group_configs_at(&status.remoting).await;
-        let forbidden = groups.context("cannot read the hold")?.forbidden_table;
-        forbidden.get(UPGRADE_HOLD).is_some_and(|topics| topics.contains_key(UPGRADE_HOLD))
-    };
-    Ok(Confirmed { leader, client_addr: status.remoting, level: status.feature_level.group, is_held })
+    Ok(Confirmed {
+        leader,
+        client_addr: status.remoting,
+        level: status.feature_level.group,
+        is_held: status.feature_level.held,
+    })
 }

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use client::protocol::ResponseCode;
 use client::protocol::command::why::{WhyRequest, WhyResponse};
 use client::protocol::route::BrokerData;
-use client::protocol::{ResponseCode, names};
 use client::{Admin, ClientError};
 use futures_util::future::join_all;
 
@@ -139,7 +139,6 @@ async fn not_found(admin: &Admin, request: &WhyRequest) -> anyhow::Error {
 /// The name of each registered broker group, and its nodes with the leader first.
 async fn broker_groups(admin: &Admin) -> anyhow::Result<Vec<(String, Vec<String>)>> {
     let groups = admin.cluster_info().await?.broker_addr_table.into_iter();
-    let groups = groups.filter(|(name, _)| names::first_name(name).is_none());
     let groups: Vec<_> =
         groups.map(|(name, group)| (name, group.broker_addrs.into_values().collect())).collect();
     if groups.is_empty() {

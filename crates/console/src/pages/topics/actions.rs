@@ -180,7 +180,7 @@ async fn delete_route(cx: &Context, topic: &str) -> Result<Markup, ClientError> 
         Err(ClientError::NoRoute { .. }) => Vec::new(),
         Err(error) => return Err(error),
     };
-    let is_other = |name: &String| *name != status.group && names::first_name(name).is_none();
+    let is_other = |name: &String| *name != status.group;
     let others = visible(&hosts.into_iter().filter(is_other).collect::<Vec<_>>().join(", "));
     if !others.is_empty() {
         let text = tr!(
