@@ -106,6 +106,7 @@ mod tests {
             let mut leader = Self(ViewChanges::default(), View::default());
             assert!(leader.wakes(0, |view| {
                 (view.role, view.serving) = (Role::Leader, Serving::Alone);
+                view.group_feature_level = store::codec::LEVEL_MIN;
                 view.peers.push(PeerView { last_contact_ms: Some(0), ..PeerView::default() });
             }));
             leader

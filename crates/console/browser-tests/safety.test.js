@@ -66,7 +66,7 @@ test("binary and 4 MiB bodies are cut short, and download unchanged", async (t) 
   const binary = Buffer.concat([Buffer.from(Array.from({ length: 256 }, (_, byte) => byte)), Buffer.from(MARKUP)]);
   for (const [body, text] of [
     [binary, "00 01 02 03"],
-    [Buffer.alloc(4 << 20, MARKUP), "This is the first 64 KiB"],
+    [Buffer.alloc(4 << 20, MARKUP), "This is the first 64.00 KiB"],
   ]) {
     const { id } = await client.send("hostile", body);
     await assertShownAsText(page, `messages?topic=hostile&id=${id}`, text);

@@ -45,7 +45,7 @@ fn invalid_faults_are_rejected_with_a_reason() {
             "it needs at least 4",
         ),
         ("{ do = \"kill\", target = \"leeder\", at = \"1s\" }", "`leeder` is not a target"),
-        ("{ do = \"kill\", target = \"leader\", at = \"1h\" }", "`1h` is not a duration"),
+        ("{ do = \"kill\", target = \"leader\", at = \"soon\" }", "`soon` is not a duration"),
         ("{ do = \"kill\", at = \"1s\" }", "phase `a`, `kill`: `target` is missing"),
         ("{ do = \"kill\", target = \"leader\" }", "set exactly one of `every` and `at`"),
         ("{ do = \"kill-all\", target = \"all\", at = \"1s\" }", "`kill-all`: `target` does not apply"),

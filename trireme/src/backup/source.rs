@@ -89,6 +89,9 @@ impl Source {
         };
         match response.status {
             200 => Ok(response.body),
+            404 => Err(SourceError::Refused(format!(
+                "{addr} does not serve backups; name the HTTP port of a node"
+            ))),
             410 => Err(SourceError::Gone(reason())),
             500.. => Err(SourceError::NotReady(reason())),
             _ => Err(SourceError::Refused(reason())),

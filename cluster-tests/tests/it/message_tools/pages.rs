@@ -81,7 +81,7 @@ async fn bodies_stay_bounded_text(tools: &Tools, browser: &Browser) {
         (b"<script>\xe2\x80\xae".to_vec(), r"&lt;script&gt;\u{202e}"),
         (br#"{"a":1}"#.to_vec(), "{\n  &quot;a&quot;: 1\n}"),
         (vec![0xff, 0], "0000  ff 00"),
-        (large.clone().into_bytes(), "This is the first 64 KiB"),
+        (large.clone().into_bytes(), "This is the first 64.00 KiB"),
     ] {
         let id = tools.producer.send(Message::new("odd", body.clone())).await.unwrap().offset_msg_id;
         let page = browser.wait_for(&format!("messages?id={id}"), shown).await;

@@ -292,7 +292,7 @@ mod tests {
         assert_eq!(judge(|_| {}), led(Condition::Follower, 1));
         assert_eq!(judge(|group| status(group, 2).fenced = true), led(Condition::Fenced, 0));
         assert_eq!(judge(|group| status(group, 2).ready = false), led(Condition::CatchingUp, 0));
-        assert_eq!(judge(|group| status(group, 2).disk_full = true), led(Condition::DiskFull, 0));
+        assert_eq!(judge(|group| status(group, 2).own_disk_full = true), led(Condition::DiskFull, 0));
         assert_eq!(judge(|group| status(group, 2).drained_in_ms = Some(0)), led(Condition::Draining, 0));
         assert_eq!(
             judge(|group| status(group, 0).peers[2].error = Some("e".into())),

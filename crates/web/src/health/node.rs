@@ -3,12 +3,13 @@
 use crate::views::{AlarmKind, Finding, Status};
 
 impl Status {
-    /// The node's alarms. Without any, the reason why it has stopped counts as one.
+    /// The node's alarms. One without a kind counts as unsafe, as does the reason why the node has stopped.
     pub fn all_findings(&self) -> Vec<Finding> {
         if !self.findings.is_empty() {
             return self.findings.clone();
         }
-        self.fatal.iter().map(|text| AlarmKind::Other.with(text)).collect()
+        let texts = self.alarms.iter().chain(self.fatal.iter().filter(|_| self.alarms.is_empty()));
+        texts.map(|text| AlarmKind::Other.with(text)).collect()
     }
 
     /// Whether the node has an alarm of this kind.
@@ -35,6 +36,7 @@ mod tests {
                 .map(|finding| finding.severity)
                 .collect()
         };
+        assert_eq!(severities(json!({"alarms": ["fenced"]})), [Severity::Unsafe]);
         let newer =
             ["dire", "warning"].map(|severity| json!({"kind": "new", "severity": severity, "text": ""}));
         assert_eq!(severities(json!({"findings": newer})), [Severity::Unsafe, Severity::Warning]);
