@@ -178,9 +178,12 @@ async fn check_required_certificates(binary: Option<PathBuf>) {
         Proxied::start(nodes, ClientProxyOptions { binary: Some(built.clone()), ..proxy }).await
     };
 
-    let test = start(nodes_that_require("grpc-proxy-tls", &node, &app), proxy_that_requires(&app)).await;
-    test.connect_to_leader(&*tls_net(Some(&node), Some(&app))).await;
-    test.group.cluster.finish().await.unwrap();
+    // The group must release its permit before the next one asks for one. An exclusive test may be queued in between.
+    {
+        let test = start(nodes_that_require("grpc-proxy-tls", &node, &app), proxy_that_requires(&app)).await;
+        test.connect_to_leader(&*tls_net(Some(&node), Some(&app))).await;
+        test.group.cluster.finish().await.unwrap();
+    }
 
     let mut cases = vec![(
         ClusterOptions::new("grpc-proxy-unchecked"),

@@ -2,13 +2,7 @@
 
 use harness::{Cluster, ClusterOptions, ClusterView};
 
-use crate::fixture::{REQUEST_TIMEOUT, TestGroup, held_at_level_1, permit};
-
-async fn wait_for_alarm(cluster: &Cluster, node: usize, text: &str) {
-    let has_alarm =
-        |view: &ClusterView| view.status(node)?.alarms.iter().find(|alarm| alarm.contains(text)).cloned();
-    cluster.wait_for(text, has_alarm).await;
-}
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup, held_at_level_1, permit, wait_for_alarm};
 
 #[tokio::test]
 async fn a_build_below_level_10_is_refused_with_advice() {
