@@ -105,7 +105,7 @@ fn check_access(path: &Path, dir: &Path, setting: &str) -> anyhow::Result<()> {
     // A directory that cannot be written to at all may be the wrong one, such as /etc.
     let recursive = if path == dir { "" } else { "-R " };
     let action = if must_create { "create" } else { "write to" };
-    let (shown, dir) = (path.display(), dir.display());
+    let (shown, word, dir) = (path.display(), platform::shell_quote(&dir.to_string_lossy()), dir.display());
     match rustix::fs::accessat(CWD, path, Access::WRITE_OK | search, AtFlags::EACCESS) {
         Err(Errno::ROFS) => bail!(
             "cannot {action} {dir}: the file system is read-only; mount a writable volume there, or change {setting}"
@@ -113,11 +113,11 @@ fn check_access(path: &Path, dir: &Path, setting: &str) -> anyhow::Result<()> {
         Err(Errno::ACCESS | Errno::PERM) => {
             let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
             let command = if must_create {
-                format!("mkdir -p {dir} && chown {uid}:{gid} {dir}")
+                format!("mkdir -p {word} && chown {uid}:{gid} {word}")
             } else if stat.st_uid == uid {
-                format!("chmod {recursive}u+rwX {dir}")
+                format!("chmod {recursive}u+rwX {word}")
             } else {
-                format!("chown {recursive}{uid}:{gid} {dir}")
+                format!("chown {recursive}{uid}:{gid} {word}")
             };
             bail!(
                 "cannot {action} {dir}: this process runs as user {uid}, but {shown} has owner {}:{} and mode {:o}. \

@@ -105,7 +105,7 @@ pub(super) fn minimize(args: &MinimizeArgs) -> Result<Validity> {
         let value = fault.fields.value.clone().unwrap_or_default();
         outln!("  {:7.1} s  {} {value}", fault.time_ns as f64 / 1e9, fault.function.as_str());
     }
-    outln!("to replay them: trireme chaos replay {}", dir.display());
+    outln!("to replay them: trireme chaos replay {}", platform::shell_quote(&dir.to_string_lossy()));
     Ok(Validity::Invalid)
 }
 

@@ -45,7 +45,11 @@ pub(super) fn new(name: &str) -> Result<()> {
     ensure!(!OsDisk.exists(&path), "{} already exists", path.display());
     let stem = path.file_stem().and_then(|stem| stem.to_str()).context("the scenario name is empty")?;
     files::write(&path, &TEMPLATE.replace("my-scenario", stem))?;
-    outln!("wrote {}; edit it, then run: trireme chaos run {}", path.display(), path.display());
+    outln!(
+        "wrote {}; edit it, then run: trireme chaos run {}",
+        path.display(),
+        platform::shell_quote(&path.to_string_lossy())
+    );
     Ok(())
 }
 

@@ -61,7 +61,9 @@ pub(super) struct VerifyArgs {
 /// Adds the next step to an error about a damaged backup.
 pub(super) fn with_advice(error: BackupError, dir: &Path) -> anyhow::Error {
     match error {
-        BackupError::Damaged { .. } => anyhow!("{error}; run `trireme backup verify {}`", dir.display()),
+        BackupError::Damaged { .. } => {
+            anyhow!("{error}; run `trireme backup verify {}`", platform::shell_quote(&dir.to_string_lossy()))
+        }
         other => CopyError::Backup(other).into(),
     }
 }
@@ -174,7 +176,7 @@ fn audit_lines(audit: &Audit, dir: &Path, is_repaired: bool) -> Vec<String> {
         );
         return lines;
     };
-    let dir = dir.display();
+    let dir = platform::shell_quote(&dir.to_string_lossy());
     let (heading, advice) = if lines.is_empty() {
         let state = if audit.damaged_parts.is_empty() { "every file is intact" } else { "no new damage" };
         (format!("{state}, {}", bytes(intact.bytes().saturating_add(audit.archive_bytes()))), None)

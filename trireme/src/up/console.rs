@@ -118,10 +118,10 @@ fn links(plan: &Plan) -> Vec<String> {
 /// This executable, as a shell in `cwd` would name it.
 fn program(plan: &Plan, cwd: &Path) -> String {
     let program = Path::new(&plan.namesrv.command[0]);
-    match program.strip_prefix(cwd) {
+    platform::shell_quote(&match program.strip_prefix(cwd) {
         Ok(relative) => format!("./{}", relative.display()),
         Err(_) => program.display().to_string(),
-    }
+    })
 }
 
 /// The advice for a group that probably runs in a container. It relies on no shell and no other program, and

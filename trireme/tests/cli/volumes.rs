@@ -152,6 +152,7 @@ fn a_volume_that_is_not_writable_is_reported_with_the_remedy() {
             "runs as user 3000, but volume has owner 0:0 and mode 700",
             "`mkdir -p volume/store && chown 3000:3000 volume/store`, or change storePathRootDir",
             "set fsGroup: 3000",
+            "/my data' && chown 3000:3000 '",
             "`chown 3000:3000 /",
             "/volume`, or change --dir",
             "wipeWritePerm will fail: cannot create volume/namesrv: this process runs as user 3000",

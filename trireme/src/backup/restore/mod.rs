@@ -225,6 +225,7 @@ fn explain(error: RestoreError, backup: &Backup, target: Target) -> anyhow::Erro
             anyhow!("the backup does not cover {point}. It can be restored to:\n  {}", ranges.join("\n  "))
         }
         RestoreError::Backup(error @ BackupError::Damaged { .. }) => {
+            let dir = platform::shell_quote(&dir.to_string());
             anyhow!("{error}; nothing was restored. `trireme backup verify {dir}` shows which part is intact")
         }
         RestoreError::Interrupted => {
