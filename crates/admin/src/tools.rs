@@ -108,14 +108,22 @@ pub(crate) fn register_secret() -> anyhow::Result<Option<RegisterSecret>> {
 
 fn read(text: &[u8]) -> anyhow::Result<Tools> {
     let yaml = Yaml::read(text)?;
+    let line_of = |key: &str| {
+        let (text, key) = (platform::decode_text(text).to_lowercase(), key.to_lowercase());
+        text.lines().position(|line| line.trim_start().starts_with(&key)).map_or(1, |index| index + 1)
+    };
     ensure!(
         yaml.is_empty() || matches!(yaml, Yaml::Map(_)),
-        "expected lines such as `accessKey: NAME`, with an ASCII colon and a space after it"
+        "line {}: expected lines such as `accessKey: NAME`, with an ASCII colon and a space after it",
+        line_of("accessKey")
     );
     let user = match (yaml.text("accessKey"), yaml.text("secretKey")) {
         ("", "") => None,
         ("", _) => bail!("accessKey is missing"),
-        (_, "") => bail!("secretKey is missing"),
+        (_, "") => bail!(
+            "line {}: secretKey is missing; a value that starts with # or & needs quotes",
+            line_of("secretKey")
+        ),
         (user, password) => Some(Credentials::new(user, password)),
     };
     let path = |name: &str| Some(yaml.text(name)).filter(|path| !path.is_empty()).map(PathBuf::from);
@@ -127,13 +135,13 @@ fn read(text: &[u8]) -> anyhow::Result<Tools> {
     let tls = match yaml.text("tls").to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" => true,
         "false" | "no" | "off" | "" => false,
-        other => bail!("invalid value {other:?} for tls; expected true or false"),
+        other => bail!("line {}: invalid value {other:?} for tls; expected true or false", line_of("tls")),
     };
     // Ignoring one of these would connect in plain text, or trust any server.
     for key in yaml.keys() {
         let meant = ["accessKey", "secretKey"].into_iter().find(|name| settings::is_typo_of(key, name));
         if let Some(name) = meant.filter(|name| !name.eq_ignore_ascii_case(key)) {
-            bail!("unknown key {key:?}; did you mean {name}?");
+            bail!("line {}: unknown key {key:?}; did you mean {name}?", line_of(key));
         }
         let is_known = ["tls", "trustCertPath", "certPath", "keyPath"]
             .iter()
@@ -142,7 +150,8 @@ fn read(text: &[u8]) -> anyhow::Result<Tools> {
             ["tls", "tsl", "ssl", "trust", "cert"].iter().any(|word| key.to_ascii_lowercase().contains(word));
         ensure!(
             is_known || !is_about_tls,
-            "unknown key {key:?}; the TLS settings are tls, trustCertPath, certPath and keyPath"
+            "line {}: unknown key {key:?}; the TLS settings are tls, trustCertPath, certPath and keyPath",
+            line_of(key)
         );
     }
     let has_files = identity.is_some() || path("trustCertPath").is_some();
@@ -156,6 +165,20 @@ fn read(text: &[u8]) -> anyhow::Result<Tools> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mistake_is_reported_with_its_line() {
+        for second in [
+            "secretKey: !Passw0rd x",
+            "secretKey: #abc",
+            "secretKey: &abc",
+            "tls: ture\nsecretKey: a",
+            "tsl: true\nsecretKey: a",
+        ] {
+            let error = read(format!("accessKey: admin\n{second}\n").as_bytes()).unwrap_err().to_string();
+            assert!(error.starts_with("line 2: "), "{second}: {error}");
+        }
+    }
 
     #[test]
     fn rocketmq_home_takes_precedence_over_the_user_directory() {

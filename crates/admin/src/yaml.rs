@@ -111,6 +111,9 @@ impl fmt::Display for Yaml {
 fn convert(node: &MarkedYaml<'_>) -> anyhow::Result<Yaml> {
     let line = || format!("line {}", node.span.start.line());
     Ok(match &node.data {
+        YamlData::Representation(_, _, Some(tag)) if !tag.is_yaml_core_schema() => {
+            bail!("{}: a value that starts with ! needs quotes", line())
+        }
         YamlData::Representation(text, ScalarStyle::Plain, _) if text == "~" || text == "null" => {
             Yaml::Text(String::new())
         }
