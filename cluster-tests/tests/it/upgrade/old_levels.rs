@@ -33,7 +33,7 @@ async fn an_upgraded_node_serves_only_once_a_leader_has_raised_the_level_without
 
     group.upgrade_held_node(first).await;
     wait_for_alarm(cluster, first, "holdFeatureLevel").await;
-    assert!(super::succeed(cluster, "upgrade status --wait 20").await.contains("serve no clients; restart"));
+    assert!(super::succeed(cluster, "upgrade status --wait 20").await.contains("serve no clients; once"));
     assert!(super::succeed(cluster, "upgrade finalize --plan").await.contains("from feature level 1 to 10"));
     assert!(!cluster.status(first).await.unwrap().ready);
     let addr = cluster.broker_addr(first);

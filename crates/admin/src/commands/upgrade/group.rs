@@ -3,8 +3,8 @@
 /// The lowest feature level at which this version serves. As the leader, it raises a lower one despite a hold.
 pub(super) const LEVEL_MIN: u16 = 10;
 /// What to do about a group below [`LEVEL_MIN`].
-pub(super) const LOW_LEVEL_ADVICE: &str =
-    "restart any node whose file has holdFeatureLevel without that, and run `upgrade finalize`";
+pub(super) const LOW_LEVEL_ADVICE: &str = "once a node is upgraded, `transferLeader --to` it raises the level to 10 and keeps \
+     any hold. Until then, remove any holdFeatureLevel from the nodes' files, and run `upgrade finalize`";
 
 /// One broker group.
 #[derive(Debug)]

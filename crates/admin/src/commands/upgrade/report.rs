@@ -118,6 +118,13 @@ pub(super) fn finalized(group: &GroupState, before: &Confirmed, target: u16, is_
         return format!("{name} stays at feature level {level}, the highest that its nodes support; {hold}");
     }
     let (rise, refuse) = if is_plan { ("would rise", "would then refuse") } else { ("rose", "now refuse") };
+    if level < LEVEL_MIN {
+        let condition = if is_plan { ", unless the leader's file has holdFeatureLevel" } else { "" };
+        return format!(
+            "{name} {rise} from feature level {level} to {target}{condition}. To be able to \
+             roll back to 0.3.0, run `upgrade hold` before the last node is upgraded"
+        );
+    }
     let mut lines = vec![format!(
         "{name} {rise} from feature level {level} to {target}; older builds {refuse} its stores"
     )];
