@@ -253,7 +253,7 @@ class ChartTest(unittest.TestCase):
         namespace = self.namespace("properties")
         text = r"C:\users\n $(POD_NAME) {{ .Values }} '订单'"
         properties = {"busyBytesPerCore": 134217728, "regionId": text, "traceOn": False, "fileReservedTime": 48, "deleteWhen": "04;16",
-                      "unknownNote": "a\nflushDiskType=ASYNC_FLUSH\rbrokerPermission=2\\", "httpNames": "mq.example.com",
+                      "unknownNote": "a\nflushDiskType:ASYNC_FLUSH\rbrokerPermission:2\\", "httpNames": "mq.example.com",
                       "consoleMode": False, "consoleBodies": True}
         namespace.deploy({"broker": {"properties": properties}, "log": {"filter": "$(TZ)$$"},
                           "groups": [{"name": "a", "properties": {"fileReservedTime": 0, "deleteWhen": None}}]})
