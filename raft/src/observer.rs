@@ -268,9 +268,10 @@ impl Observer {
         if awaits_level && view.is_fresh() {
             view.alarms.push(format!(
                 "this node serves no clients, because the leader keeps the group at feature level {group_feature_level} and \
-                 this build needs {}. Restart any node whose file has holdFeatureLevel without that, and run `trireme \
-                 admin upgrade finalize`",
-                codec::LEVEL_MIN
+                 this build needs {}. Run `trireme admin transferLeader --to {}`, which keeps any hold. Or remove \
+                 holdFeatureLevel from the leader's file, and run `trireme admin upgrade finalize`",
+                codec::LEVEL_MIN,
+                node_name(self.node)
             ));
         }
         view

@@ -24,6 +24,24 @@ async fn a_build_below_level_10_is_refused_with_advice() {
 
 #[tokio::test]
 #[ignore = "needs the last release"]
+async fn the_transfer_that_the_alarm_names_raises_the_level_and_keeps_the_hold() {
+    let group = TestGroup::start_with(held_at_level_1(ClusterOptions::new("old-level-transfer"))).await;
+    let cluster = &group.cluster;
+    let [upgraded, _] = group.followers(group.wait_for_convergence().await);
+    let hold = cluster.admin(&["upgrade", "hold", "--wait", "20"]).output().await.unwrap();
+    assert!(hold.status.success(), "{hold:?}");
+    group.upgrade_held_node(upgraded).await;
+    let transfer = format!("transferLeader --to n{upgraded}");
+    wait_for_alarm(cluster, upgraded, &transfer).await;
+    super::succeed(cluster, &transfer).await;
+    cluster.wait_for("the node to serve", |view| view.status(upgraded)?.ready.then_some(())).await;
+    assert_eq!(super::state(cluster).await, serde_json::json!([10, true, true]));
+    group.send_some().await;
+    group.verify().await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last release"]
 async fn an_upgraded_node_serves_only_once_a_leader_has_raised_the_level_without_waiting_for_anyone() {
     let group = TestGroup::start_with(held_at_level_1(ClusterOptions::new("old-level"))).await;
     let cluster = &group.cluster;
