@@ -136,6 +136,7 @@ fn a_volume_that_is_not_writable_is_reported_with_the_remedy() {
         mount_volume size=64m,mode=700
         fails node
         fails as_user up --dir volume
+        fails as_user up --dir 'volume/my data'
         as_user namesrv --set kvConfigPath=volume/namesrv/kv.json &
         as_user ready --port 9879 --wait 60
         chmod 755 volume && mkdir -p volume/store/consumequeue
