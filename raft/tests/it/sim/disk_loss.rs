@@ -105,23 +105,24 @@ pub async fn damage_leader(cluster: &mut Cluster, decays: bool) {
         sleep(LAG).await;
         let end = flushed(cluster);
         cluster.stop(leader, Stop::PowerLoss).await;
-        if decays && start < end {
+        let is_rolled_back = !decays || start >= end;
+        if is_rolled_back {
+            cluster.machine(leader).disk = backup;
+        } else {
             let offset = cluster.rng.random_range(start..end);
             decay::corrupt_log(cluster, leader, offset);
-            // Let the two nodes that lack the entry connect first.
-            cluster.net.heal();
-            cluster.isolate(lagging % NODE_COUNT + 1);
-            cluster.start(leader).await;
-            sleep(3 * LAG).await;
-            cluster.net.heal();
-            continue;
         }
-        cluster.machine(leader).disk = backup;
+        // Let the two nodes that lack the entries connect first.
         cluster.net.heal();
+        cluster.isolate(lagging % NODE_COUNT + 1);
         cluster.start(leader).await;
-        if !wait_for_view(cluster, leader, Duration::from_millis(1), |view| view.fenced).await {
+        if is_rolled_back
+            && !wait_for_view(cluster, leader, Duration::from_millis(1), |view| view.fenced).await
+        {
             return cluster.ledger.violation(format!("node {leader} was rolled back, but is not fenced"));
         }
+        sleep(3 * LAG).await;
+        cluster.net.heal();
     }
 }
 
