@@ -84,6 +84,14 @@ def test_a_late_run_skips_only_the_rotation(repository, monkeypatch):
     assert lines[-1] == "2 passed, 0 failed, 1 skipped"
 
 
+def test_a_late_run_puts_off_a_changed_stage_that_the_next_run_selects_again(repository, monkeypatch):
+    repository.run("--all", "--record")
+    repository.write("pages/new", "")
+    monkeypatch.setenv("SECONDS", "3601")
+    assert any(line.startswith("web") and "SKIPPED" in line for line in repository.run().stdout.splitlines())
+    assert "web" in repository.plan()
+
+
 def test_unchanged_stages_take_turns(repository):
     first = set(repository.plan("--since", "HEAD"))
     repository.commit()
