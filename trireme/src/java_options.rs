@@ -38,7 +38,7 @@ pub(crate) fn merge(
     properties: &mut Properties,
     home: &Path,
 ) -> anyhow::Result<Vec<Notice>> {
-    let options = from_environment()?;
+    let options = from_environment(disk)?;
     let (tls_options, others): (Vec<_>, Vec<_>) = options.entries().iter().partition(|entry| is_tls(entry));
     let mut ignored: Vec<_> =
         others.into_iter().filter(|entry| deserves_warning(entry)).map(describe).collect();
@@ -77,15 +77,32 @@ pub(crate) fn merge(
 }
 
 /// The value of a `-D` option. [`merge`] reports the variables that cannot be read.
-pub(crate) fn value(name: &str) -> Option<String> {
-    from_environment().ok()?.get(name).map(|entry| entry.value.clone())
+pub(crate) fn value(disk: &dyn Disk, name: &str) -> Option<String> {
+    from_environment(disk).ok()?.get(name).map(|entry| entry.value.clone())
 }
 
-fn from_environment() -> anyhow::Result<Properties> {
+fn from_environment(disk: &dyn Disk) -> anyhow::Result<Properties> {
     let mut options = Properties::new();
     for variable in JAVA_OPTION_VARS {
-        let text = std::env::var_os(variable).unwrap_or_default().to_string_lossy().into_owned();
-        let words = shlex::split(&text).with_context(|| format!("{variable} has an unmatched quote"))?;
+        let mut text = std::env::var_os(variable).unwrap_or_default().to_string_lossy().into_owned();
+        let mut words = Vec::new();
+        for word in shlex::split(&text).with_context(|| format!("{variable} has an unmatched quote"))? {
+            let Some(path) = word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile="))
+            else {
+                words.push(word);
+                continue;
+            };
+            let file = property_file::read_bytes(disk, Path::new(path)).context(variable)?;
+            let lines = platform::decode_text(&file);
+            for (number, line) in
+                (1..).zip(lines.lines()).filter(|(_, line)| !line.trim_start().starts_with('#'))
+            {
+                words.extend(
+                    shlex::split(line).with_context(|| format!("{path} line {number}: unmatched quote"))?,
+                );
+                text.push_str(line);
+            }
+        }
         // Compose files often leave quotes around the whole list.
         let words = words
             .iter()
@@ -93,6 +110,7 @@ fn from_environment() -> anyhow::Result<Properties> {
         for word in words {
             let Some(option) = word.strip_prefix('D') else { continue };
             let (key, value) = option.split_once('=').unwrap_or((option, ""));
+            ensure!(!key.is_empty(), "{variable} has a -D without a name; remove the space after it");
             options.set(key, value, Place::Environment(variable));
         }
         // The shell's rules, or a typographic dash, may hide an option that would have protected a port.

@@ -15,7 +15,7 @@ use crate::{java_options, property_file, samples};
 /// The file that RocketMQ would read with this command line, if any.
 pub(crate) fn find(disk: &dyn Disk, args: &BrokerArgs) -> Option<PathBuf> {
     let default = || {
-        java_options::value(java_options::PROXY_FILE)
+        java_options::value(disk, java_options::PROXY_FILE)
             .map(Into::into)
             .or_else(|| in_home(disk, "rmq-proxy.json"))
     };

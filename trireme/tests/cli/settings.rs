@@ -20,6 +20,11 @@ fn tls_settings_in_java_options_and_in_the_tls_file_are_honored() {
     for name in ["tls.properties", "my tls.properties"] {
         std::fs::write(dir.path().join(name), "tls.server.mode=enforcing\n").unwrap();
     }
+    std::fs::write(
+        dir.path().join("jvm.args"),
+        "# -Dtls.enable=false\r\n-Xmx1g\r\n-Dtls.server.mode=enforcing\r\n",
+    )
+    .unwrap();
     let enforcing = "-Xmx1g \"-Dtls.server.mode=enforcing\"";
     for role in ["broker", "namesrv"] {
         for (conf, variable, options, is_accepted, expected) in [
@@ -35,6 +40,9 @@ fn tls_settings_in_java_options_and_in_the_tls_file_are_honored() {
             ("", "JAVA_OPT", "-Dtls.server.mode=enforcing '", false, "JAVA_OPT has an unmatched quote"),
             ("", "JAVA_OPT", "-Xmx1g #x -Dtls.server.mode=enforcing", false, "would be ignored"),
             ("", "JAVA_OPT", "\u{2013}Dtls.server.mode=enforcing", false, "would be ignored"),
+            ("", "JAVA_OPT", "-D tls.server.mode=enforcing", false, "-D without a name"),
+            ("", "JAVA_OPT", "-Xms1g @jvm.args", true, "tls.server.mode=enforcing\n"),
+            ("", "JAVA_OPT", "@missing.args", false, "cannot read the configuration missing.args"),
             ("", "JAVA_OPT_EXT", enforcing, true, "tls.server.mode=enforcing\n"),
             ("", "JAVA_OPT", "-Dtls.config.file=tls.properties", true, "tls.server.mode=enforcing\n"),
             ("tls.config.file=tls.properties", "JAVA_OPT", "", true, "tls.server.mode=enforcing\n"),
@@ -81,6 +89,9 @@ fn a_file_gives_what_was_meant_or_names_its_line() {
             true,
             "color is ignored",
         ),
+        ("broker", b"rocketmq.broker.aclEnable=true", false, "line 1: this looks like the security setting"),
+        ("broker", b"acl:\n  enable: true", false, "line 2: this looks like the security setting aclEnable"),
+        ("namesrv", b"tls:\n  server:\n    mode: enforcing", false, "write tls.server.mode="),
         ("namesrv", b"bindAdress=127.0.0.1", false, "did you mean bindAddress?"),
         ("namesrv", b"listenPort=20000\nhaListenPort=20001", true, "listenPort=20000\n"),
         ("namesrv", &[&utf_16[..], b"bindAddress=::1\n"].concat(), false, "line 2: "),
