@@ -15,7 +15,7 @@ use platform::{Connection, Disk, Listener, Net, Platform};
 use settings::{Place, Properties, Reader, Vocabulary};
 
 use crate::file;
-use crate::yaml::Yaml;
+use crate::yaml::{Member, Yaml};
 
 /// The search path: `conf/tools.yml` under `ROCKETMQ_HOME`, then `tools.yml` in the user's configuration
 /// directory.
@@ -108,22 +108,14 @@ pub(crate) fn register_secret() -> anyhow::Result<Option<RegisterSecret>> {
 
 fn read(text: &[u8]) -> anyhow::Result<Tools> {
     let yaml = Yaml::read(text)?;
-    let line_of = |key: &str| {
-        let (text, key) = (platform::decode_text(text).to_lowercase(), key.to_lowercase());
-        text.lines().position(|line| line.trim_start().starts_with(&key)).map_or(1, |index| index + 1)
-    };
-    ensure!(
-        yaml.is_empty() || matches!(yaml, Yaml::Map(_)),
-        "line {}: expected lines such as `accessKey: NAME`, with an ASCII colon and a space after it",
-        line_of("accessKey")
-    );
+    yaml.members().iter().try_for_each(check_key)?;
+    let at = |key: &str| yaml.member(key).map(|member| format!("line {}: ", member.line)).unwrap_or_default();
     let user = match (yaml.text("accessKey"), yaml.text("secretKey")) {
         ("", "") => None,
-        ("", _) => bail!("accessKey is missing"),
-        (_, "") => bail!(
-            "line {}: secretKey is missing; a value that starts with # or & needs quotes",
-            line_of("secretKey")
-        ),
+        ("", _) => bail!("{}accessKey is missing", at("accessKey")),
+        (_, "") => {
+            bail!("{}secretKey is missing; a value that starts with # or & needs quotes", at("secretKey"))
+        }
         (user, password) => Some(Credentials::new(user, password)),
     };
     let path = |name: &str| Some(yaml.text(name)).filter(|path| !path.is_empty()).map(PathBuf::from);
@@ -135,31 +127,34 @@ fn read(text: &[u8]) -> anyhow::Result<Tools> {
     let tls = match yaml.text("tls").to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" => true,
         "false" | "no" | "off" | "" => false,
-        other => bail!("line {}: invalid value {other:?} for tls; expected true or false", line_of("tls")),
+        other => bail!("{}invalid value {other:?} for tls; expected true or false", at("tls")),
     };
-    // Ignoring one of these would connect in plain text, or trust any server.
-    for key in yaml.keys() {
-        let meant = ["accessKey", "secretKey"].into_iter().find(|name| settings::is_typo_of(key, name));
-        if let Some(name) = meant.filter(|name| !name.eq_ignore_ascii_case(key)) {
-            bail!("line {}: unknown key {key:?}; did you mean {name}?", line_of(key));
-        }
-        let is_known = ["tls", "trustCertPath", "certPath", "keyPath"]
-            .iter()
-            .any(|known| known.eq_ignore_ascii_case(key));
-        let is_about_tls =
-            ["tls", "tsl", "ssl", "trust", "cert"].iter().any(|word| key.to_ascii_lowercase().contains(word));
-        ensure!(
-            is_known || !is_about_tls,
-            "line {}: unknown key {key:?}; the TLS settings are tls, trustCertPath, certPath and keyPath",
-            line_of(key)
-        );
-    }
     let has_files = identity.is_some() || path("trustCertPath").is_some();
     ensure!(
         !has_files || !yaml.text("tls").is_empty(),
         "certificate paths are set but tls is not; add `tls: true`"
     );
     Ok(Tools { user, tls: tls.then(|| Tls { trust: path("trustCertPath"), identity }) })
+}
+
+/// Refuses what cannot be ignored, since the tool would then connect unsigned or in plain text, or trust any server.
+fn check_key(Member { key, line, value }: &Member) -> anyhow::Result<()> {
+    let known = ["accessKey", "secretKey", "tls", "trustCertPath", "certPath", "keyPath"];
+    if known.iter().any(|name| name.eq_ignore_ascii_case(key)) {
+        ensure!(matches!(value, Yaml::Text(_)), "line {line}: {key} takes a single value");
+    } else if let Some(name) = known[..2].iter().find(|name| settings::is_typo_of(key, name)) {
+        bail!("line {line}: unknown key {key:?}; did you mean {name}?");
+    } else {
+        let is_about_tls =
+            ["tls", "tsl", "ssl", "trust", "cert"].iter().any(|word| key.to_ascii_lowercase().contains(word));
+        let is_nested = known.iter().any(|name| value.member(name).is_some());
+        ensure!(
+            value.is_empty() || !(is_about_tls || is_nested),
+            "line {line}: unknown key {key:?}; the settings are {}, at the top level",
+            known.join(", ")
+        );
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -174,6 +169,10 @@ mod tests {
             "secretKey: &abc",
             "tls: ture\nsecretKey: a",
             "tsl: true\nsecretKey: a",
+            "tls:\n  enable: true\nsecretKey: a",
+            "rocketmq:\n  tls: true\nsecretKey: a",
+            "secretKey: “abc”",
+            "accesskey: other\nsecretKey: a",
         ] {
             let error = read(format!("accessKey: admin\n{second}\n").as_bytes()).unwrap_err().to_string();
             assert!(error.starts_with("line 2: "), "{second}: {error}");

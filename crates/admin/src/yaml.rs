@@ -1,6 +1,7 @@
 //! A reader for RocketMQ's YAML files. Every scalar stays a string, so the password `007` is not turned into
 //! a number.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::{Context as _, bail, ensure};
@@ -15,15 +16,23 @@ const MERGE_KEY: &str = "<<";
 pub(crate) enum Yaml {
     Text(String),
     List(Vec<Yaml>),
-    /// Keys and values, in file order.
-    Map(Vec<(String, Yaml)>),
+    /// In file order.
+    Map(Vec<Member>),
+}
+
+/// A key of a map, with its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Member {
+    pub(crate) key: String,
+    pub(crate) line: usize,
+    pub(crate) value: Yaml,
 }
 
 impl Yaml {
-    /// Parses a file with one document.
+    /// Parses a file with one document, which is a map or empty.
     ///
     /// # Errors
-    /// If it is not valid YAML. The error includes the position.
+    /// If it is anything else, or a map has a key twice. The error includes the line.
     pub(crate) fn read(bytes: &[u8]) -> anyhow::Result<Self> {
         let text = platform::decode_text(bytes);
         // The parser takes a NUL for the end of the file.
@@ -32,19 +41,19 @@ impl Yaml {
         }
         let mut loader = YamlLoader::<MarkedYaml<'_>>::default();
         loader.early_parse(false);
-        loader.allow_duplicate_keys(true);
-        Parser::new_from_str(&text).load(&mut loader, true)?;
-        if let Some(error) = loader.error() {
-            bail!("{error}");
+        let parsed = Parser::new_from_str(&text).load(&mut loader, true);
+        if let Some(error) = parsed.as_ref().err().or(loader.error()) {
+            bail!("line {}: {}", error.marker().line(), error.info());
         }
         let mut root = Self::Text(String::new());
         for document in loader.into_documents() {
             let value = convert(&document)?;
             if !value.is_empty() {
+                let line = document.span.start.line();
+                ensure!(root.is_empty(), "line {line}: only one document is read; remove the ---");
                 ensure!(
-                    root.is_empty(),
-                    "line {}: only one document is read; remove the ---",
-                    document.span.start.line()
+                    matches!(value, Self::Map(_)),
+                    "line {line}: expected lines such as `key: value`, with an ASCII colon and a space after it"
                 );
                 root = value;
             }
@@ -52,16 +61,18 @@ impl Yaml {
         Ok(root)
     }
 
-    /// Looks up a key case-insensitively. If it occurs twice, the later one wins, as in RocketMQ.
-    pub(crate) fn get(&self, name: &str) -> Option<&Self> {
-        let Self::Map(entries) = self else { return None };
-        entries.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    /// The members of a map; none for any other value.
+    pub(crate) fn members(&self) -> &[Member] {
+        if let Self::Map(members) = self { members } else { &[] }
     }
 
-    /// The keys that have a non-empty value.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
-        let entries = if let Self::Map(entries) = self { &entries[..] } else { &[] };
-        entries.iter().filter(|(_, value)| !value.is_empty()).map(|(name, _)| name.as_str())
+    /// Looks up a key case-insensitively.
+    pub(crate) fn member(&self, name: &str) -> Option<&Member> {
+        self.members().iter().find(|member| member.key.eq_ignore_ascii_case(name))
+    }
+
+    fn get(&self, name: &str) -> Option<&Self> {
+        self.member(name).map(|member| &member.value)
     }
 
     /// The string under a key; empty if there is none.
@@ -86,7 +97,7 @@ impl Yaml {
         match self {
             Self::Text(text) => text.is_empty(),
             Self::List(items) => items.is_empty(),
-            Self::Map(entries) => entries.is_empty(),
+            Self::Map(members) => members.is_empty(),
         }
     }
 }
@@ -99,10 +110,10 @@ impl fmt::Display for Yaml {
             Self::List(items) => {
                 write!(f, "[{}]", items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
             }
-            Self::Map(entries) => {
-                let entries: Vec<_> =
-                    entries.iter().map(|(name, value)| format!("{name}: {value}")).collect();
-                write!(f, "{{{}}}", entries.join(", "))
+            Self::Map(members) => {
+                let members: Vec<_> =
+                    members.iter().map(|Member { key, value, .. }| format!("{key}: {value}")).collect();
+                write!(f, "{{{}}}", members.join(", "))
             }
         }
     }
@@ -117,35 +128,46 @@ fn convert(node: &MarkedYaml<'_>) -> anyhow::Result<Yaml> {
         YamlData::Representation(text, ScalarStyle::Plain, _) if text == "~" || text == "null" => {
             Yaml::Text(String::new())
         }
+        YamlData::Representation(text, ScalarStyle::Plain, _) if text.starts_with(['“', '‘']) => {
+            bail!("{}: typographic quotes would become part of the value; use \" instead", line())
+        }
         YamlData::Representation(text, ..) => {
             Yaml::Text(platform::check_decoded(text).with_context(line)?.to_owned())
         }
         YamlData::Sequence(items) => Yaml::List(items.iter().map(convert).collect::<Result<_, _>>()?),
-        YamlData::Mapping(members) => {
-            let (mut merged, mut own) = (Vec::new(), Vec::new());
-            for (key, value) in members {
-                match (convert(key)?, convert(value)?) {
-                    (Yaml::Text(name), value) if name == MERGE_KEY => {
-                        merged = entries_of(value).with_context(line)?;
-                    }
-                    (Yaml::Text(name), value) => own.push((name, value)),
-                    _ => bail!("{}: a key is not a string", line()),
-                }
-            }
-            merged.retain(|(name, _)| own.iter().all(|(own, _)| own != name));
-            Yaml::Map([merged, own].concat())
-        }
+        YamlData::Mapping(pairs) => Yaml::Map(convert_members(pairs.iter())?),
         YamlData::Tagged(_, inner) => convert(inner)?,
         _ => bail!("{}: expected text, a list or a map", line()),
     })
 }
 
-/// The entries that a merge key brings in. Of several maps, the first wins, so its entries come last.
-fn entries_of(merged: Yaml) -> anyhow::Result<Vec<(String, Yaml)>> {
+fn convert_members<'a>(
+    pairs: impl Iterator<Item = (&'a MarkedYaml<'a>, &'a MarkedYaml<'a>)>,
+) -> anyhow::Result<Vec<Member>> {
+    let (mut members, mut merged, mut lines) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for (key, value) in pairs {
+        let (line, value) = (key.span.start.line(), convert(value)?);
+        let Yaml::Text(key) = convert(key)? else { bail!("line {line}: a key is not a string") };
+        if let Some(first) = lines.insert(key.to_ascii_lowercase(), line) {
+            bail!("line {line}: {key} is already set on line {first}; remove one of them");
+        }
+        if key == MERGE_KEY {
+            merged = members_of(value).with_context(|| format!("line {line}"))?;
+        } else {
+            members.push(Member { key, line, value });
+        }
+    }
+    // A map's own key wins over a merged one, and the first merged map over a later one.
+    merged.retain(|member| lines.insert(member.key.to_ascii_lowercase(), member.line).is_none());
+    Ok([merged, members].concat())
+}
+
+/// The members that a merge key brings in.
+fn members_of(merged: Yaml) -> anyhow::Result<Vec<Member>> {
     match merged {
-        Yaml::Map(entries) => Ok(entries),
+        Yaml::Map(members) => Ok(members),
         Yaml::List(maps) => {
-            Ok(maps.into_iter().rev().map(entries_of).collect::<anyhow::Result<Vec<_>>>()?.concat())
+            Ok(maps.into_iter().map(members_of).collect::<anyhow::Result<Vec<_>>>()?.concat())
         }
         Yaml::Text(_) => bail!("{MERGE_KEY} needs a map"),
     }
@@ -165,6 +187,7 @@ mod tests {
         );
         assert_eq!(read.items("list"), [Yaml::Text("a".into()), Yaml::Text("b c".into())]);
         assert_eq!(read.items("maps")[0].text("b"), "2.0");
+        assert_eq!(Yaml::read(b"a: !!str 007").unwrap().text("a"), "007");
         assert_eq!(Yaml::read(b"").unwrap(), Yaml::Text(String::new()));
         for bad in [&b"a: [1"[..], b"\xff", b"a: *b", b"a: 1\n---\nb: 2", &b"[".repeat(40_000)] {
             assert!(Yaml::read(bad).is_err());

@@ -10,8 +10,10 @@ use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, Us
 use client::protocol::names;
 
 use super::rules::rule_text;
-use crate::yaml::Yaml;
+use crate::yaml::{Member, Yaml};
 
+/// The keys at the top level.
+const SECTIONS: [&str; 3] = ["accounts", "globalWhiteRemoteAddresses", "dataVersion"];
 /// The account settings that hold a single value.
 const SCALARS: [&str; 6] =
     ["accessKey", "secretKey", "whiteRemoteAddress", "admin", "defaultTopicPerm", "defaultGroupPerm"];
@@ -72,16 +74,22 @@ pub(super) struct PlainAcl {
 /// Translates a file.
 ///
 /// # Errors
-/// If the file has no accounts, or an account setting appears at the top level.
+/// If the file has no accounts, or a key at the top level is misspelled or belongs to an account.
 pub(super) fn read(yaml: &Yaml) -> anyhow::Result<PlainAcl> {
+    let (mut accounts, mut skipped, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for Member { key, line, .. } in yaml.members().iter().filter(|member| !member.value.is_empty()) {
+        let is_key = |known: &&str| known.eq_ignore_ascii_case(key);
+        let is_account_key = LISTS.iter().map(|(list, _)| list).chain(&SCALARS).any(is_key);
+        ensure!(!is_account_key, "line {line}: {key} is outside of any account; check its indentation");
+        match SECTIONS.iter().find(|section| settings::is_typo_of(key, section)) {
+            Some(section) => {
+                ensure!(is_key(section), "line {line}: unknown key {key:?}; did you mean {section}?")
+            }
+            None => skipped.push(format!("the unknown key {key:?} on line {line}")),
+        }
+    }
     let items = yaml.items("accounts");
     ensure!(!items.is_empty(), "it has no accounts");
-    for key in yaml.keys() {
-        let is_account_key =
-            LISTS.iter().map(|(list, _)| list).chain(&SCALARS).any(|known| known.eq_ignore_ascii_case(key));
-        ensure!(!is_account_key, "{key} is outside of any account; check its indentation");
-    }
-    let (mut accounts, mut skipped, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for address in yaml.items("globalWhiteRemoteAddresses") {
         skipped.push(format!("address {address}: clients at this address now need credentials"));
     }
@@ -161,15 +169,10 @@ impl AccountReader<'_> {
 
     fn check_settings(&mut self) {
         let yaml = self.yaml;
-        let Yaml::Map(settings) = yaml else { return };
-        for (key, value) in settings.iter().filter(|(_, value)| !value.is_empty()) {
+        for Member { key, value, .. } in yaml.members().iter().filter(|member| !member.value.is_empty()) {
             let is_scalar = SCALARS.iter().any(|known| known.eq_ignore_ascii_case(key));
             let is_list = LISTS.iter().any(|(known, _)| known.eq_ignore_ascii_case(key));
-            let has_other_spelling = yaml.keys().any(|other| other != key && other.eq_ignore_ascii_case(key));
             match value {
-                _ if has_other_spelling => {
-                    self.note_unreadable(key, value, "it also appears in another spelling");
-                }
                 _ if !is_scalar && !is_list => {
                     self.note_unreadable(key, value, "this setting is not supported");
                 }
@@ -323,7 +326,6 @@ mod tests {
                 "Deny All Topic:payroll, trace, Allow Create|Delete Topic:*, Allow Create|Delete Group:*",
                 "admin: true of a",
             ),
-            ("admin: true, admin: false", "trace", ""),
             ("topicPerms: ['pay*=PUB']", "trace", "pay*=PUB"),
             ("topicPerms: [a/b=DENY]", "trace", "a/b=DENY"),
             ("topicPerms: [t=pub]", "Deny All Topic:t, trace", "t=pub"),
@@ -346,7 +348,6 @@ mod tests {
             "defaultTopicPerm: PUB, topicPerms: {payroll: DENY}",
             "defaultTopicPerm: PUB, topic_perms: [payroll=DENY]",
             "defaultGroupPerm: SUB, resourcePerms: [{resource: g, type: GROUP, perm: DENY}]",
-            "defaultTopicPerm: PUB, topicPerms: [payroll=DENY], topicperms: [a=PUB]",
             "admin: true, topicPerms: [payroll]",
             "topicPerms: [payroll=PUB, {payroll: DENY}]",
         ] {
@@ -387,8 +388,25 @@ accounts:
         );
         assert_eq!(file.accounts[1].password, "0012");
         assert_eq!(file.skipped.len(), 4, "{:?}", file.skipped);
-        let outdented = b"accounts: [{accessKey: a, secretKey: b}]\ntopicPerms: [payroll=DENY]";
-        assert!(read(&Yaml::read(outdented).unwrap()).is_err());
+    }
+
+    #[test]
+    fn a_stray_or_repeated_key_is_reported_with_its_line() {
+        let first = "accounts: [{accessKey: a, secretKey: b}]";
+        for second in [
+            "topicPerms: [payroll=DENY]",
+            "accounts: [{accessKey: c, secretKey: d}]",
+            "acounts: [{accessKey: c, secretKey: d}]",
+            "users: [{topicPerms: [payroll=DENY], topicperms: [a=PUB]}]",
+        ] {
+            let file = Yaml::read(format!("{first}\n{second}").as_bytes()).and_then(|yaml| read(&yaml));
+            let error = file.err().expect(second).to_string();
+            assert!(error.starts_with("line 2: "), "{error}");
+        }
+        assert_eq!(
+            translate(&format!("{first}\nusers: [c]")).skipped,
+            ["the unknown key \"users\" on line 2"]
+        );
         assert!(read(&Yaml::read(b"a: b").unwrap()).is_err());
     }
 }
