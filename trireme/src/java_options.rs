@@ -84,44 +84,56 @@ pub(crate) fn value(disk: &dyn Disk, name: &str) -> Option<String> {
 fn from_environment(disk: &dyn Disk) -> anyhow::Result<Properties> {
     let mut options = Properties::new();
     for variable in JAVA_OPTION_VARS {
-        let mut text = std::env::var_os(variable).unwrap_or_default().to_string_lossy().into_owned();
-        let mut words = Vec::new();
+        let text = std::env::var_os(variable).unwrap_or_default().to_string_lossy().into_owned();
+        let mut tls_count = 0;
         for word in shlex::split(&text).with_context(|| format!("{variable} has an unmatched quote"))? {
-            let Some(path) = word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile="))
-            else {
-                words.push(word);
-                continue;
-            };
-            let file = property_file::read_bytes(disk, Path::new(path)).context(variable)?;
-            let lines = platform::decode_text(&file);
-            for (number, line) in
-                (1..).zip(lines.lines()).filter(|(_, line)| !line.trim_start().starts_with('#'))
-            {
-                words.extend(
-                    shlex::split(line).with_context(|| format!("{path} line {number}: unmatched quote"))?,
-                );
-                text.push_str(line);
+            match argument_file(&word) {
+                Some(path) => add_file(disk, path, &mut options).context(variable)?,
+                None => tls_count += add_word(&word, &Place::Environment(variable), &mut options)?,
             }
         }
-        // Compose files often leave quotes around the whole list.
-        let words = words
-            .iter()
-            .flat_map(|word| format!(" {word}").split(" -").skip(1).map(str::to_owned).collect::<Vec<_>>());
-        for word in words {
-            let Some(option) = word.strip_prefix('D') else { continue };
-            let (key, value) = option.split_once('=').unwrap_or((option, ""));
-            ensure!(!key.is_empty(), "{variable} has a -D without a name; remove the space after it");
-            options.set(key, value, Place::Environment(variable));
-        }
-        // The shell's rules, or a typographic dash, may hide an option that would have protected a port.
-        let is_found =
-            |entry: &&Entry| entry.place == Place::Environment(variable) && entry.key.starts_with("tls.");
+        // The shell's rules may hide an option that would have protected a port.
         ensure!(
-            options.entries().iter().filter(is_found).count() >= text.matches("Dtls.").count(),
-            "{variable} has a TLS option that would be ignored; put a plain space and -D before each, and remove any #"
+            tls_count >= text.matches("Dtls.").count(),
+            "{variable} has a TLS option that would be ignored; remove any #"
         );
     }
     Ok(options)
+}
+
+fn argument_file(word: &str) -> Option<&str> {
+    word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile="))
+}
+
+fn add_file(disk: &dyn Disk, path: &str, options: &mut Properties) -> anyhow::Result<()> {
+    let bytes = property_file::read_bytes(disk, Path::new(path))?;
+    for (line, text) in (1..).zip(platform::decode_text(&bytes).replace("\r\n", "\n").split(['\n', '\r'])) {
+        let place = Place::Line { file: path.into(), line };
+        let words = shlex::split(text.trim_end().trim_end_matches('\\'));
+        for word in words.with_context(|| format!("{place}: unmatched quote"))? {
+            platform::check_decoded(&word).with_context(|| place.to_string())?;
+            ensure!(argument_file(&word).is_none(), "{place}: an argument file cannot name another");
+            add_word(&word, &place, options)?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds the `-D` options in one word, and returns how many are about TLS. It has several if a Compose file has left
+/// quotes around the whole list.
+fn add_word(word: &str, place: &Place, options: &mut Properties) -> anyhow::Result<usize> {
+    let mut tls_count = 0;
+    for option in format!(" {word}").split(" -").filter_map(|option| option.strip_prefix('D')) {
+        let (key, value) = option.split_once('=').unwrap_or((option, ""));
+        ensure!(!key.is_empty(), "{place}: a -D without a name; remove the space after it");
+        options.set(key, value, place.clone());
+        tls_count += usize::from(key.starts_with("tls."));
+    }
+    ensure!(
+        tls_count >= word.matches("Dtls.").count() && !word.starts_with("tls."),
+        "{place}: a TLS option would be ignored; put a plain space and -D before each"
+    );
+    Ok(tls_count)
 }
 
 fn is_tls(entry: &Entry) -> bool {

@@ -9,6 +9,10 @@ use settings::{Notice, is_typo_of};
 const LOOKALIKES: [&str; 4] =
     ["haListenPort", "isEnableBatchPush", "mapedFileSizeCommitLog", "mapedFileSizeConsumeQueue"];
 
+/// What a file in the style of YAML would nest its security settings under.
+const SECURITY_HEADINGS: [&str; 7] =
+    ["acl", "auth", "authentication", "authorization", "security", "ssl", "tls"];
+
 /// Fails with all mistakes, or else [summarizes](settings::summarize) the notices.
 pub(crate) fn check(notices: &[Notice]) -> anyhow::Result<Vec<Notice>> {
     let mistakes: Vec<_> = notices.iter().filter_map(describe).collect();
@@ -25,6 +29,13 @@ fn describe(notice: &Notice) -> Option<String> {
         Notice::Unknown { key, place, .. } if !key.is_ascii() && !key.starts_with([';', '/']) => {
             Some(format!(
                 "{place}: {key:?} is not a property name; write NAME=VALUE with an ASCII =, and save the whole file as UTF-8"
+            ))
+        }
+        Notice::Unknown { key, place, .. }
+            if SECURITY_HEADINGS.contains(&key.to_ascii_lowercase().as_str()) =>
+        {
+            Some(format!(
+                "{place}: properties cannot be nested under {key}; write each as NAME=VALUE, with its full name"
             ))
         }
         Notice::Unknown { key, place, nearest: Some(name) }

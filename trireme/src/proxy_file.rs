@@ -73,6 +73,13 @@ pub(crate) fn merge(
             continue;
         }
         let Some(key) = property_for(name, value) else {
+            let text = format!("{name} {value}").to_ascii_lowercase();
+            let is_nested = value.starts_with(['{', '['])
+                && ["auth", "acl", "tls"].iter().any(|word| text.contains(word));
+            ensure!(
+                !is_nested && !name.starts_with("tls.") && name != "accessMode",
+                "{place}: the security settings in {name:?} would be ignored; move them to the property file"
+            );
             ignored.push(name.escape_debug().to_string());
             continue;
         };

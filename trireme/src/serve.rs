@@ -161,7 +161,9 @@ pub(crate) fn proxy(args: &ProxyArgs) -> anyhow::Result<ExitCode> {
     if let Ok(addrs) = std::env::var("NAMESRV_ADDR") {
         properties.set_fallback("namesrvAddr", &addrs, Place::Environment("NAMESRV_ADDR"));
     }
-    let (mut config, notices) = proxy::Config::read(properties, &machine::home())?;
+    let mut notices = java_options::merge(&*platform.disk, &mut properties, &machine::home())?;
+    let (mut config, own_notices) = proxy::Config::read(properties, &machine::home())?;
+    notices.extend(own_notices);
     config.http_names.push(machine::host_name());
     exposure::check_proxy(&config)?;
     let notices = mistakes::check(&notices)?;

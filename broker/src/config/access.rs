@@ -149,7 +149,10 @@ fn read_user(reader: &mut Reader, name: &'static str, file_name: &'static str) -
     let user = BootstrapUser::deserialize(&mut serde_json::Deserializer::from_str(&text)).ok();
     let user = user.filter(|user| !user.username.trim().is_empty() && !user.password.is_empty());
     if user.is_none() {
-        reader.reject(&[], format!(r#"{name} is not of the form {{"username":"admin","password":"…"}}"#));
+        reader.reject(
+            &[file_name],
+            format!(r#"{name} is not of the form {{"username":"admin","password":"…"}}"#),
+        );
     }
     user
 }

@@ -137,23 +137,15 @@ fn read(text: &[u8]) -> anyhow::Result<Tools> {
     Ok(Tools { user, tls: tls.then(|| Tls { trust: path("trustCertPath"), identity }) })
 }
 
-/// Refuses what cannot be ignored, since the tool would then connect unsigned or in plain text, or trust any server.
+/// Ignoring any key could make the tool connect unsigned or in plain text, or trust any server.
 fn check_key(Member { key, line, value }: &Member) -> anyhow::Result<()> {
     let known = ["accessKey", "secretKey", "tls", "trustCertPath", "certPath", "keyPath"];
-    if known.iter().any(|name| name.eq_ignore_ascii_case(key)) {
-        ensure!(matches!(value, Yaml::Text(_)), "line {line}: {key} takes a single value");
-    } else if let Some(name) = known[..2].iter().find(|name| settings::is_typo_of(key, name)) {
-        bail!("line {line}: unknown key {key:?}; did you mean {name}?");
-    } else {
-        let is_about_tls =
-            ["tls", "tsl", "ssl", "trust", "cert"].iter().any(|word| key.to_ascii_lowercase().contains(word));
-        let is_nested = known.iter().any(|name| value.member(name).is_some());
-        ensure!(
-            value.is_empty() || !(is_about_tls || is_nested),
-            "line {line}: unknown key {key:?}; the settings are {}, at the top level",
-            known.join(", ")
-        );
-    }
+    ensure!(
+        known.iter().any(|name| name.eq_ignore_ascii_case(key)),
+        "line {line}: unknown key {key:?}; the settings are {}",
+        known.join(", ")
+    );
+    ensure!(matches!(value, Yaml::Text(_)), "line {line}: {key} takes a single value");
     Ok(())
 }
 
@@ -172,6 +164,8 @@ mod tests {
             "tls:\n  enable: true\nsecretKey: a",
             "rocketmq:\n  tls: true\nsecretKey: a",
             "secretKey: “abc”",
+            "secretKey: «abc»",
+            "caFile: /ca.pem\nsecretKey: a",
             "accesskey: other\nsecretKey: a",
         ] {
             let error = read(format!("accessKey: admin\n{second}\n").as_bytes()).unwrap_err().to_string();

@@ -128,7 +128,9 @@ fn convert(node: &MarkedYaml<'_>) -> anyhow::Result<Yaml> {
         YamlData::Representation(text, ScalarStyle::Plain, _) if text == "~" || text == "null" => {
             Yaml::Text(String::new())
         }
-        YamlData::Representation(text, ScalarStyle::Plain, _) if text.starts_with(['“', '‘']) => {
+        YamlData::Representation(text, ScalarStyle::Plain, _)
+            if text.starts_with(['“', '”', '‘', '’', '„', '«', '「']) =>
+        {
             bail!("{}: typographic quotes would become part of the value; use \" instead", line())
         }
         YamlData::Representation(text, ..) => {

@@ -47,8 +47,8 @@ fn similarity(a: &str, b: &str) -> f64 {
 /// `storePathRootDir` becomes `dir path root store`.
 fn sorted_words(name: &str) -> String {
     let mut words: Vec<String> = Vec::new();
-    for c in name.chars() {
-        if words.is_empty() || c.is_uppercase() || !c.is_alphanumeric() {
+    for (before, c) in " ".chars().chain(name.chars()).zip(name.chars()) {
+        if words.is_empty() || (c.is_uppercase() && before.is_lowercase()) || !c.is_alphanumeric() {
             words.push(String::new());
         }
         words.last_mut().expect("one was pushed").extend(c.to_lowercase());

@@ -354,8 +354,8 @@ impl Reader {
     }
 
     /// The unset security setting that an entry with an unknown name was meant to turn on. The name may have a prefix, as
-    /// in a Spring application, or continue `heading`, as in YAML.
-    fn misspelled(&self, entry: &Entry, heading: &str) -> Option<&'static str> {
+    /// in a Spring application.
+    fn misspelled(&self, entry: &Entry) -> Option<&'static str> {
         let line = format!("{}={}", entry.key, entry.value);
         let line = line.strip_prefix("export=").unwrap_or(&line);
         // Text from a web page or an input method may have a full-width separator or a no-break space.
@@ -364,11 +364,9 @@ impl Reader {
         if is_commented_out || value.is_empty() || value.eq_ignore_ascii_case("false") {
             return None;
         }
-        let path = format!("{heading}{key}");
-        let suffixes =
-            || path.rmatch_indices('.').take(5).map(|(dot, _)| &path[dot + 1..]).chain([path.as_str()]);
+        let suffixes = || key.rmatch_indices('.').take(5).map(|(dot, _)| &key[dot + 1..]).chain([key]);
         let is_intended =
-            |name: &&str| is_rewording_of(key, name) || suffixes().any(|suffix| is_typo_of(suffix, name));
+            |name: &&str| suffixes().any(|key| is_typo_of(key, name) || is_rewording_of(key, name));
         let name = self.unset_security_settings().find(is_intended)?;
         // A path must not end up as a secret.
         let is_its_file = |other: &&str| value.starts_with('/') && other.strip_suffix("File") == Some(name);
@@ -401,7 +399,7 @@ impl Reader {
                 self.notices.push(notice);
             }
             let is_new = earlier.is_none();
-            let misspelled = self.misspelled(entry, &heading(&seen));
+            let misspelled = self.misspelled(entry);
             seen.push(entry);
             if let Some(name) =
                 self.swallowed(entry).filter(|_| entry.key != "export" || misspelled.is_none())
@@ -427,12 +425,6 @@ impl Reader {
             Err(SettingErrors { errors: self.errors, notices: self.notices })
         }
     }
-}
-
-/// The last names of `entries`, up to three, that have no value: `tls.server.` after the lines `tls:` and `server:`.
-fn heading(entries: &[&Entry]) -> String {
-    let names = entries.iter().rev().take(3).take_while(|entry| entry.value.is_empty());
-    names.fold(String::new(), |rest, entry| format!("{}.{rest}", entry.key))
 }
 
 /// Setting a property twice in one file is probably a mistake. Overriding a file on the command line is not.

@@ -29,7 +29,10 @@ impl Reader {
         }
         let chars = secret.chars().count();
         if chars < SECRET_CHARS_MIN {
-            self.reject(&[], format!("{name} has {chars} characters, but needs at least {SECRET_CHARS_MIN}"));
+            self.reject(
+                &[file_name],
+                format!("{name} has {chars} characters, but needs at least {SECRET_CHARS_MIN}"),
+            );
             return None;
         }
         Some(secret)

@@ -59,6 +59,18 @@ fn tls_settings_in_java_options_and_in_the_tls_file_are_honored() {
             );
         }
     }
+    let utf_16: Vec<_> = "-Dtls.server.mode=enforcing".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (arguments, expected) in [
+        (&utf_16[..], "jvm.args line 1: "),
+        (b"-Xmx1g\ntls.server.mode=enforcing", "jvm.args line 2: a TLS option"),
+        (b"@other.args", "jvm.args line 1: an argument file"),
+        (b"-Dtls.server.mode=enforce", "jvm.args line 1: invalid value"),
+        (b"#c\r-Dtls.server.mode=enforcing # -Dtls.enable=false\r", "tls.server.mode=enforcing\n"),
+    ] {
+        std::fs::write(dir.path().join("jvm.args"), arguments).unwrap();
+        let (_, output) = print(dir.path(), "proxy", "namesrvAddr=ns:1", &[("JAVA_OPT", "@jvm.args")]);
+        assert!(output.contains(expected), "{expected}: {output}");
+    }
     let (_, output) = print(dir.path(), "broker", "brokerName=a", &[("JAVA_OPT", enforcing)]);
     assert!(output.contains("tls.enable=true\n"), "{output}");
 }
@@ -90,8 +102,16 @@ fn a_file_gives_what_was_meant_or_names_its_line() {
             "color is ignored",
         ),
         ("broker", b"rocketmq.broker.aclEnable=true", false, "line 1: this looks like the security setting"),
-        ("broker", b"acl:\n  enable: true", false, "line 2: this looks like the security setting aclEnable"),
-        ("namesrv", b"tls:\n  server:\n    mode: enforcing", false, "write tls.server.mode="),
+        ("broker", b"brokerName=a\nauth:\n  enabled: true", false, "line 2: properties cannot be nested"),
+        ("broker", b"enableACL=true", false, "write aclEnable="),
+        ("broker", b"ROCKETMQ_AUTHENTICATION_ENABLED=true", false, "write authenticationEnabled="),
+        ("broker", b"rocketmq.broker.enableAuth=true", false, "this looks like the security setting"),
+        (
+            "namesrv",
+            b"tls:\n  server:\n    authClient: false\n    mode: enforcing",
+            false,
+            "line 1: properties cannot",
+        ),
         ("namesrv", b"bindAdress=127.0.0.1", false, "did you mean bindAddress?"),
         ("namesrv", b"listenPort=20000\nhaListenPort=20001", true, "listenPort=20000\n"),
         ("namesrv", &[&utf_16[..], b"bindAddress=::1\n"].concat(), false, "line 2: "),
@@ -130,6 +150,13 @@ fn a_security_setting_in_the_proxy_file_is_applied_or_stops_the_start() {
         (r#"{"namesrvAddr":"ns:1"}"#, "-p --enable-proxy", true, "namesrvAddr=ns:1\n"),
         ("{\"namesrvAddr\":\"ns:1\", // ours\n}", "-p --enable-proxy", true, "namesrvAddr=ns:1\n"),
         (r#"{"tlsTestModeEnable":false}"#, "-p --enable-proxy", false, "needs tlsCertPath"),
+        (
+            r#"{"proxy":{"authenticationEnabled":true}}"#,
+            "-p --enable-proxy",
+            false,
+            "line 1: the security settings",
+        ),
+        (r#"{"accessMode":"enforce"}"#, "-p --enable-proxy", false, "line 1: the security settings"),
         (enforcing, "-p", true, "accessMode=off\n"),
         (enforcing, "-p --enable-proxy --set authenticationEnabled=false", false, "remove one of them"),
         (

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo, can_match};
 use client::protocol::names;
 
@@ -95,7 +95,10 @@ pub(super) fn read(yaml: &Yaml) -> anyhow::Result<PlainAcl> {
     }
     for item in items {
         let name = item.text("accessKey");
-        if name.is_empty() || item.text("secretKey").is_empty() {
+        // After a stray dash, these are the restrictions of the account above.
+        if let Some(first) = item.members().first().filter(|_| name.is_empty()) {
+            bail!("line {}: this account has no accessKey; check for a stray dash", first.line);
+        } else if name.is_empty() || item.text("secretKey").is_empty() {
             skipped.push(format!("an account without accessKey or secretKey {name:?}"));
         } else if seen.insert(name) {
             accounts.extend(account(item, name, &mut skipped));
@@ -407,6 +410,9 @@ accounts:
             translate(&format!("{first}\nusers: [c]")).skipped,
             ["the unknown key \"users\" on line 2"]
         );
+        let stray =
+            Yaml::read(b"accounts:\n- {accessKey: a, secretKey: b}\n- topicPerms: [secret=DENY]").unwrap();
+        assert!(read(&stray).is_err_and(|error| error.to_string().starts_with("line 3: ")));
         assert!(read(&Yaml::read(b"a: b").unwrap()).is_err());
     }
 }
