@@ -104,7 +104,8 @@ pub async fn set(
     if let Some(address) = folded {
         check_not_a_member(node, address)?;
     }
-    node.live.check(node.group.tables().properties(), &properties)?;
+    let feature_level = node.group.views.borrow().group_feature_level;
+    node.live.check(node.group.tables().properties(), &properties, feature_level)?;
     if properties.is_empty() {
         return Ok(());
     }

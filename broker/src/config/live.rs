@@ -13,6 +13,7 @@ use settings::{Notice, Place};
 use tracing::{error, info, warn};
 
 use super::safety::{self, SafetySettings};
+use super::units::{FRACTIONS_SINCE, is_plain};
 use super::{AccessMode, BrokerConfig};
 
 /// The properties that may be set at runtime. Code must read them from the live configuration on every use.
@@ -111,6 +112,11 @@ pub enum SetError {
     /// The value is out of range. In a file it would be clamped, with a warning.
     #[error("invalid value \"{value}\" for {key}; expected {allowed}")]
     OutOfRange { key: String, value: String, allowed: String },
+    /// An older node would ignore the value, and refuse all other changes.
+    #[error(
+        "below feature level {FRACTIONS_SINCE}, {key} takes only a whole number and one unit, such as 90m"
+    )]
+    NotPlain { key: &'static str },
     /// A value is invalid.
     #[error(transparent)]
     Invalid(#[from] settings::SettingErrors),
@@ -151,6 +157,7 @@ impl LiveConfig {
         &self,
         existing: &BTreeMap<String, String>,
         requested: &BTreeMap<String, String>,
+        feature_level: u16,
     ) -> Result<(), SetError> {
         if let Some(key) = requested.keys().find(|key| !CHANGEABLE.contains(&key.as_str())) {
             let probe = BTreeMap::from([(key.clone(), String::new())]);
@@ -178,7 +185,11 @@ impl LiveConfig {
                 return Err(SetError::OutOfRange { key, value, allowed });
             }
         }
-        Ok(())
+        let is_too_new = |key: &&str| requested.get(*key).is_some_and(|value| !is_plain(value.trim()));
+        match ["archiveDeleteDelay", "localRetentionTime"].into_iter().find(is_too_new) {
+            Some(key) if feature_level < FRACTIONS_SINCE => Err(SetError::NotPlain { key }),
+            _ => Ok(()),
+        }
     }
 
     /// Applies the replicated `properties`. One that conflicts with this node's file is ignored and raises an
@@ -300,6 +311,8 @@ mod tests {
         for (name, value, reason) in [
             ("brokerPermission", "abc", "invalid value \"abc\" for brokerPermission; expected 2 or 4 or 6"),
             ("brokerPermision", "4", "is not a known property; did you mean brokerPermission?"),
+            ("archiveDeleteDelay", "2w", "below feature level 11"),
+            ("localRetentionTime", "1h30m", "below feature level 11"),
             ("httpPort", "1", "httpPort cannot be changed while the broker runs"),
             ("groupAddress", "lb", "expected one host:port that clients can connect to, or none"),
             ("groupAddress", "0.0.0.0:1", "invalid value"),
@@ -307,10 +320,12 @@ mod tests {
             ("groupAddress", "a\"b:1", "invalid value"),
             ("messageDelayLevel", "1s", "messageDelayLevel cannot be changed while the broker runs"),
         ] {
-            let error = live.check(&BTreeMap::new(), &set(name, value)).unwrap_err().to_string();
+            let error = live.check(&BTreeMap::new(), &set(name, value), 10).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
-        live.check(&BTreeMap::new(), &set("fileReservedTime", "48")).unwrap();
+        live.check(&BTreeMap::new(), &set("fileReservedTime", "48"), 10).unwrap();
+        live.check(&BTreeMap::new(), &set("archiveDeleteDelay", "14d"), 10).unwrap();
+        live.check(&BTreeMap::new(), &set("archiveDeleteDelay", "2w"), 11).unwrap();
     }
 
     #[test]

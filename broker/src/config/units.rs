@@ -1,6 +1,8 @@
 //! Counts and times, as properties and topic attributes spell them.
 
 pub const HOUR_MS: u64 = 3_600_000;
+/// The first feature level at which every node reads values such as `1.5G` and `1h30m`.
+pub const FRACTIONS_SINCE: u16 = 11;
 
 /// Parses a positive number. Zero could mean "nothing" as well as "no limit".
 pub fn parse_count(text: &str) -> Option<u64> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::command::lite::BIND_ATTRIBUTE;
 use protocol::names;
 
-use crate::config::units::{is_plain, parse_count, parse_time};
+use crate::config::units::{FRACTIONS_SINCE, is_plain, parse_count, parse_time};
 use crate::state::light_queues::can_be_parent;
 use crate::state::lite::attributes as lite;
 use crate::state::quota::{BYTES_ATTRIBUTE, MESSAGES_ATTRIBUTE, parse_size};
@@ -34,8 +34,6 @@ const fn changeable(name: &'static str, values: Values) -> Attribute {
     Attribute { name, is_changeable: true, values }
 }
 
-/// The first feature level at which every node reads values such as `1.5G` and `1h30m`.
-const FRACTIONS_SINCE: u16 = 11;
 const FLAG_VALUES: Values = Values::OneOf(&["true", "false"]);
 const DURATION_VALUES: Values = Values::Range(-1, i64::MAX);
 const MESSAGE_QUOTA: Attribute = Attribute {
