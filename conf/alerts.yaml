@@ -194,7 +194,7 @@ groups:
           summary: Node {{ $labels.peer_id }} of group {{ $labels.node_id }} rejects sends for lack of disk space.
           runbook_url: docs/troubleshooting.md#the-disk-is-full
 
-      # By default, retention holds usage at 75% if it can, and deletes messages of any age once most disks exceed 85%.
+      # By default, retention holds usage at 75% if it can, and deletes consumed messages early once most disks exceed 85%.
       - alert: TriremeDiskFilling
         expr: 1 - rocketmq_disk_available_bytes / rocketmq_disk_total_bytes > 0.8
         for: 10m

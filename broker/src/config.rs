@@ -17,6 +17,7 @@ pub(crate) mod quorum;
 pub(crate) mod removed;
 pub(crate) mod safety;
 pub(crate) mod storage;
+pub(crate) mod thresholds;
 pub(crate) mod units;
 mod vocabulary;
 

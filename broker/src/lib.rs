@@ -38,6 +38,7 @@ mod retry;
 mod run;
 mod send;
 mod session;
+mod space;
 mod state;
 mod stats;
 #[doc(hidden)]
@@ -49,8 +50,8 @@ mod usage;
 mod why;
 
 pub use config::BrokerConfig;
+pub use config::thresholds::SHORT_PERCENT;
 pub use housekeeping::drain::DRAINED_WITHIN;
-pub use housekeeping::shortage::SHORT_PERCENT;
 pub use node::local_time::time_zone;
 pub use open::RunError;
 pub use open::foreign::{ForeignStore, check_not_rocketmq, check_store, has_run, resolve as resolve_dir};

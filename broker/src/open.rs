@@ -326,6 +326,7 @@ fn open_store(
         queue_sizes: Mutex::default(),
         quota_buckets: Buckets::default(),
         headroom: Headroom::default(),
+        space: Mutex::default(),
         archiver: Archiver::default(),
         light_offsets,
         lite_waiters,
@@ -404,7 +405,6 @@ impl Store {
             offsets: OffsetBuffer::default(),
             budget: Mutex::default(),
             reserve: Reserve::default(),
-            retention_pins: Mutex::default(),
             deletion: tokio::sync::Mutex::default(),
             resets: tokio::sync::RwLock::default(),
         };

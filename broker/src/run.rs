@@ -29,8 +29,8 @@ use crate::handlers;
 use crate::housekeeping::watchdog::{Watchdog, is_available, successor};
 use crate::housekeeping::{
     access_changes, address_probe, disk, drain, grpc_gossip, log_start, member_change, own_file,
-    pause_detector, periodic, profiles, queue_flush, rates, registration, repair, retention, scrub, shortage,
-    step_down, system_topics,
+    pause_detector, periodic, profiles, queue_flush, rates, registration, repair, scrub, shortage, step_down,
+    system_topics,
 };
 use crate::light;
 use crate::lite;
@@ -123,7 +123,7 @@ async fn run_until_shutdown(
     tasks.spawn(platform::in_current_group(queue_flush::write_out(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(log_start::follow(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(archive::run(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::in_current_group(retention::keep_pace(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(crate::space::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(periodic::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(pause_detector::watch(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(clients::sync::run(Arc::clone(&node), stopping.clone())));

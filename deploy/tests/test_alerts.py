@@ -225,19 +225,11 @@ class ScrapedGroup(unittest.TestCase):
             os.posix_fallocate(filler.fileno(), 0, space.f_bavail * space.f_frsize - (8 << 20))
         self.expect_alerts(*((name, node) for name in ("DiskFilling", "DiskFull") for node in NODES), ("MajorityAtRisk", None))
 
-        def is_rejecting():
-            try:
-                self.admin("sendMessage", "-t", "orders", "-p", "overdrawn")
-            except RuntimeError:
-                return True
-            return False
-
         def rejected_sends_raise_an_alert():
             with self.assertRaisesRegex(RuntimeError, "disk is full"):
                 self.admin("sendMessage", "-t", "orders", "-p", "rejected")
             return {(job, "SendsFailing", None) for job in JOBS} <= active_alerts()
 
-        wait_for("the grace period of quiet topics to end", is_rejecting, TIMEOUT_S)
         wait_for("an alert for rejected sends", rejected_sends_raise_an_alert, TIMEOUT_S)
         (self.disk / "filler").unlink()
 

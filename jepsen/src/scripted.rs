@@ -159,6 +159,7 @@ impl ScriptedRun {
             let mut history = history(&self.clients)?;
             history.members = cluster.members().into_iter().map(|id| node_name(id).into()).collect();
             history.start.retention = purged.iter().any(|index| *index > 0);
+            history.start.expiry = history.start.retention;
             verdicts.extend([
                 checker::lost::check(&history),
                 checker::phantom::check(&history),

@@ -41,7 +41,7 @@ pub use commitlog::{
     Effect, EffectList, EncodedEntries, EntryError, EntryHeader, EntryKind, EntryPosition, FlushCallback,
     FlushMode, LAYOUT_VERSION, LogEnds, LogOptions, LogRange, LogRangeError, LogReader, OpenError,
     PendingEntry, PrefixLayout, ReadError, Recovery, RepairError, SalvagedLog, SealError, SegmentInfo,
-    StoppedLogs, StoredEntry, Stretch, WorkerMode, is_queued,
+    StoppedLogs, StoredEntry, Stretch, WorkerMode, is_queued, preallocated_bytes,
 };
 pub use consume_queue::{ConsumeQueue, QueueEnds, QueueInfo, QueueOptions, Queues, UNIT_BYTES};
 pub use dispatch::{DispatchError, dispatch_units, has_valid_positions, payload_offset};

@@ -128,7 +128,7 @@ fn leader_concern(survey: &Survey) -> Concern {
 fn disk_concern(config: &BrokerConfig, used_percent: u64) -> Option<Concern> {
     (config.storage.clean_forcibly && used_percent > FORCED_DELETION_PERCENT).then(|| Concern {
         name: "disk-usage".to_owned(),
-        text: format!("the disk will be {used_percent}% full, so a node may delete the oldest messages as soon as it starts"),
+        text: format!("the disk will be {used_percent}% full, so a node may delete consumed messages as soon as it starts"),
         messages: None,
     })
 }

@@ -12,7 +12,6 @@ use settings::Properties;
 use crate::admin::config::{self, ConfigError};
 use crate::admin::runtime;
 use crate::consumer::rates;
-use crate::housekeeping::retention;
 use crate::node::Node;
 use crate::request::{HandlerResult, Origin, Request, RequestError, Response, success};
 use crate::stats::Rate;
@@ -88,7 +87,7 @@ pub fn ha_status(node: &Arc<Node>, request: &Request) -> Response {
 /// Handles `DELETE_EXPIRED_COMMITLOG` (329), which runs retention on this node immediately, whatever the
 /// hour.
 pub async fn delete_expired(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
-    let expired = retention::expire(&node, true).await;
+    let expired = crate::space::requests::delete_expired(&node).await;
     expired.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
     Ok(success(&request).into())
 }

@@ -29,11 +29,11 @@ pub async fn request(node: &Node, id: PartId, is_confirmed: bool) -> io::Result<
     check_listed(node, id)?;
     let (result, response) = oneshot::channel();
     {
-        let mut status = node.services.archiver.leader.lock();
-        if status.abandon_request.as_ref().is_some_and(|other| !other.result.is_closed()) {
+        let mut waiting = node.services.archiver.abandon_request.lock();
+        if waiting.as_ref().is_some_and(|other| !other.result.is_closed()) {
             return Err(io::Error::other("another such request is waiting; try again"));
         }
-        status.abandon_request = Some(AbandonRequest { id, is_confirmed, result });
+        *waiting = Some(AbandonRequest { id, is_confirmed, result });
     }
     let unknown =
         || io::Error::other("the leader is busy or has changed, so the outcome is unknown; try again");
@@ -41,8 +41,8 @@ pub async fn request(node: &Node, id: PartId, is_confirmed: bool) -> io::Result<
 }
 
 /// Carries out the waiting request, if there is one.
-pub(super) async fn serve(writer: &mut Writer) {
-    let request = writer.node.services.archiver.leader.lock().abandon_request.take();
+pub async fn serve(writer: &mut Writer) {
+    let request = writer.node.services.archiver.abandon_request.lock().take();
     if let Some(AbandonRequest { id, is_confirmed, result }) =
         request.filter(|request| !request.result.is_closed())
     {

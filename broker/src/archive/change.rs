@@ -34,7 +34,7 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Why the archive was not changed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ArchiveError {
+pub enum ArchiveError {
     #[error(transparent)]
     Io(io::Error),
     #[error("the bucket is not usable: {0}")]
@@ -60,7 +60,7 @@ impl From<io::Error> for ArchiveError {
 }
 
 /// The only writer of the archive table in one term.
-pub(super) struct Writer {
+pub struct Writer {
     pub node: Arc<Node>,
     pub term: u64,
     /// The version for which parts were last written. While it is still the next one, they take space in vain.
@@ -115,7 +115,7 @@ impl Writer {
 
     pub async fn commit(&self, effect: &(impl Record + Sync)) -> Result<(), ArchiveError> {
         let result = log_start::commit_effect(&self.node, self.term, effect).await;
-        self.node.services.archiver.leader.lock().stalled = result.as_ref().err().map(ToString::to_string);
+        self.node.services.space.lock().stalled = result.as_ref().err().map(ToString::to_string);
         result?.then_some(()).ok_or(ArchiveError::Outdated)
     }
 }

@@ -3,88 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::arrivals::Arrivals;
 use super::change::{ArchiveError, Writer};
-use crate::config::live::restored_at_ms;
+use crate::housekeeping::relocate;
 use crate::housekeeping::retention_pins::PinnedQueue;
-use crate::housekeeping::{profiles, relocate, retention};
-use crate::node::{Node, deleted_unread};
+use crate::node::deleted_unread;
 use crate::state::Tables;
 use crate::state::archive::{ByQueue, ExpireMessages, rows};
-use crate::state::retention::Retention;
-use crate::usage::expiry::{self, Limits};
-use crate::usage::topics;
+use crate::usage::expiry;
 
 /// This many fit into the smallest segment, whatever their topics' names.
 const QUEUES_PER_ENTRY: usize = 128;
 
-/// Applies every topic's retention. Archived topics without a time of their own follow the log's schedule, unless
-/// `is_requested`.
-pub(super) async fn by_retention(
-    writer: &Writer,
-    arrivals: &Arrivals,
-    is_requested: bool,
-) -> Result<(), ArchiveError> {
-    let node = &writer.node;
-    let tables = node.group.tables().clone();
-    let all = tables.topics().map(|topic| (&topic.name, tables.retention(&topic.name)));
-    let limited = all.filter(|(name, retention)| retention.has_limit() || tables.archive().has_topic(name));
-    let limited: Vec<_> = limited.map(|(name, retention)| (name.clone(), retention)).collect();
-    if limited.is_empty() {
-        return Ok(());
-    }
-    let now_ms = node.now_ms();
-    let clock = (is_requested || profiles::is_clock_trusted(node).await).then(|| (now_ms, arrivals.clone()));
-    let is_log_due = is_requested || retention::is_due(node)?;
-    let mut starts =
-        node.run_blocking(move |node| find_starts(node, limited, clock.as_ref(), is_log_due)).await?;
-    starts.retain(|topic, _| node.group.tables().retention(topic) == tables.retention(topic));
-    cut(writer, starts, node.group.reserve.is_short(node.group.log_start())).await
-}
-
-fn find_starts(
-    node: &Node,
-    limited: Vec<(String, Retention)>,
-    clock: Option<&(u64, Arrivals)>,
-    is_log_due: bool,
-) -> io::Result<ByQueue<u64>> {
-    let (mut starts, log_start) = (ByQueue::new(), node.group.log_start());
-    let restored_ms = restored_at_ms(node.group.tables().properties());
-    // Otherwise the messages of an old backup would expire before anyone could read them.
-    let is_past_grace =
-        |age_ms: &u64| node.now_ms().saturating_sub(restored_ms) >= node.log_retention_ms().min(*age_ms);
-    for (topic, retention) in limited {
-        let age_ms =
-            (retention.is_promised() || is_log_due).then(|| retention.age_ms(node.log_retention_ms()));
-        let before = age_ms.filter(is_past_grace).zip(clock).map(|(age_ms, (now_ms, arrivals))| {
-            let below = arrivals.end_at(node.monotonic().saturating_sub(Duration::from_millis(age_ms)));
-            (
-                now_ms.saturating_sub(age_ms),
-                if retention.is_promised() { below } else { below.min(log_start) },
-            )
-        });
-        let size = retention.bytes.map(|_| topics::measure_one(node, &topic)).transpose()?.flatten();
-        let excess_bytes = size
-            .filter(|size| !size.is_estimate)
-            .zip(retention.bytes)
-            .map_or(0, |(size, max)| size.bytes.saturating_sub(max));
-        let (queues, _) = expiry::starts(node, &topic, Limits { before, excess_bytes });
-        starts.insert(topic, queues);
-    }
-    // The sizes are out of date if a segment was deleted meanwhile.
-    Ok(if node.group.log_start() == log_start { starts } else { ByQueue::new() })
-}
-
 /// Moves queues to their `starts`. A leased message is relocated first. One that was popped in order cannot be, and
 /// holds its queue back unless `is_forced`.
-pub(super) async fn cut(
-    writer: &Writer,
-    mut starts: ByQueue<u64>,
-    is_forced: bool,
-) -> Result<(), ArchiveError> {
+pub async fn cut(writer: &Writer, mut starts: ByQueue<u64>, is_forced: bool) -> Result<(), ArchiveError> {
     let node = &writer.node;
+    if starts.is_empty() {
+        return Ok(());
+    }
     let tables = node.group.tables().clone();
     // A lease that cannot be copied holds back only its own queue.
     let mut relocated = Ok(());

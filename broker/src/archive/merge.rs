@@ -6,7 +6,6 @@ use std::sync::Arc;
 use store::archive::{PartBuilder, PartId};
 
 use super::change::{ArchiveError, INDEX_WEIGHT, PART_BYTES, Writer};
-use crate::housekeeping::disk;
 use crate::node::Node;
 use crate::state::archive::ArchiveTable;
 
@@ -31,35 +30,37 @@ impl Fill {
     }
 }
 
-/// Makes the most useful change, and returns the bytes that it freed, or `None` if there is none. While space
-/// `is_short`, smaller gains are worth a rewrite.
-pub(super) async fn compact(writer: &mut Writer, is_short: bool) -> Result<Option<u64>, ArchiveError> {
+/// A part must be small enough for the spare file, and for the room that a disk at its limit has.
+pub(super) fn part_bytes_max(node: &Node) -> u64 {
+    PART_BYTES.min(node.group.log.segment_bytes())
+}
+
+/// Returns the adjacent parts that are most worth rewriting, if any, and what rewriting all sparse ones would free.
+/// While space `is_short`, smaller gains count.
+pub fn choose(node: &Node, is_short: bool) -> (Vec<PartId>, u64) {
+    let table = node.group.tables().archive().clone();
+    let ids: Vec<_> = table.parts().iter().copied().collect();
+    let fills: Vec<_> = ids.iter().map(|id| fill_of(node, &table, *id)).collect();
+    // A rewrite moves a local part to the bucket.
+    let has_bucket = table.bucket().is_some();
+    let local = (0..ids.len()).find(|at| has_bucket && !table.is_object(&ids[*at]) && fills[*at].is_some());
+    let chosen = local.map(|at| at..at + 1).or_else(|| choose_range(&fills, is_short, part_bytes_max(node)));
+    (ids[chosen.unwrap_or_default()].to_vec(), fills.iter().filter_map(|fill| gain((*fill)?, is_short)).sum())
+}
+
+/// Replaces adjacent parts with one that has what they retain, or with none.
+pub async fn rewrite(writer: &mut Writer, ids: Vec<PartId>) -> Result<(), ArchiveError> {
+    let Some(range) = ids.first().zip(ids.last()).map(|(first, last)| first.from..last.to) else {
+        return Ok(());
+    };
     let (node, mut change) = (Arc::clone(&writer.node), writer.begin().await?);
     let (table, version) = (node.group.tables().archive().clone(), change.version);
-    if table.parts().is_empty() {
-        return Ok(None);
-    }
+    change.removed.clone_from(&ids);
     let build = move |node: &Node| {
-        // A part must be small enough for the spare file, and for the room that a disk at its limit has.
-        let bytes_max = PART_BYTES.min(node.group.log.segment_bytes());
-        let ids: Vec<_> = table.parts().iter().copied().collect();
-        let fills: Vec<_> = ids.iter().map(|id| fill_of(node, &table, *id)).collect();
-        // A rewrite moves a local part to the bucket.
-        let has_bucket = table.bucket().is_some();
-        let local =
-            (0..ids.len()).find(|at| has_bucket && !table.is_object(&ids[*at]) && fills[*at].is_some());
-        let Some(chosen) = local.map(|at| at..at + 1).or_else(|| choose(&fills, is_short, bytes_max)) else {
-            return Ok(None);
-        };
-        let needed = chosen.clone().filter(|at| fills[*at].is_some_and(|fill| fill.retained > 0));
-        let Some(sources) = needed.map(|at| node.group.archive.intact(ids[at])).collect::<Option<Vec<_>>>()
-        else {
-            return Ok(None);
-        };
-        if !is_short && !has_bucket && !sources.is_empty() && !disk::has_room_for(node, bytes_max) {
-            return Ok(None);
-        }
-        let range = ids[chosen.start].from..ids[chosen.end - 1].to;
+        let needed = ids.iter().filter(|id| fill_of(node, &table, **id).is_none_or(|fill| fill.retained > 0));
+        let sources = needed.map(|id| node.group.archive.intact(*id)).collect::<Option<Vec<_>>>();
+        let sources =
+            sources.ok_or_else(|| std::io::Error::other("an archive file is missing or damaged"))?;
         let builder = PartBuilder::merge(&sources, &range, |topic, queue_id| table.offsets(topic, queue_id))
             .inspect_err(|_| {
                 sources
@@ -67,19 +68,18 @@ pub(super) async fn compact(writer: &mut Writer, is_short: bool) -> Result<Optio
                     .filter(|part| !part.is_remote())
                     .for_each(|part| node.group.archive.verify(part.id()));
             })?;
-        let part = (!builder.is_empty()).then(|| builder.finish(range, version)).transpose()?;
-        Ok(Some((ids[chosen].to_vec(), part)))
+        (!builder.is_empty()).then(|| builder.finish(range, version)).transpose()
     };
-    let Some((removed, part)) = node.run_blocking(build).await? else { return Ok(None) };
-    change.removed = removed;
-    if let Some(part) = part {
+    if let Some(part) = node.run_blocking(build).await? {
         writer.probe().await?;
         writer.add(&mut change, part).await?;
     }
-    writer.commit(&change).await?;
-    let [removed, added] =
-        [change.removed, change.added].map(|ids| ids.iter().map(|id| id.bytes).sum::<u64>());
-    Ok(Some(removed.saturating_sub(added)))
+    writer.commit(&change).await
+}
+
+/// What rewriting a part frees, if that is worth it.
+fn gain(Fill { retained, total }: Fill, is_short: bool) -> Option<u64> {
+    Some(total - retained).filter(|gain| gain * if is_short { 8 } else { 2 } > total)
 }
 
 /// Returns `None` if this node lacks the part, unless every queue is known to start after it.
@@ -105,7 +105,7 @@ fn fill_of(node: &Node, table: &ArchiveTable, id: PartId) -> Option<Fill> {
 }
 
 /// Chooses adjacent parts to replace with one, or with none.
-fn choose(fills: &[Option<Fill>], is_short: bool, bytes_max: u64) -> Option<Range<usize>> {
+fn choose_range(fills: &[Option<Fill>], is_short: bool, bytes_max: u64) -> Option<Range<usize>> {
     let is_expired = |fill: &Option<Fill>| fill.is_some_and(|fill| fill.retained == 0);
     if let Some(first) = fills.iter().position(is_expired) {
         return Some(
@@ -113,10 +113,7 @@ fn choose(fills: &[Option<Fill>], is_short: bool, bytes_max: u64) -> Option<Rang
                 ..first + fills[first..].iter().take(REMOVED_MAX).take_while(|fill| is_expired(fill)).count(),
         );
     }
-    let gain = |at: &usize| {
-        let Fill { retained, total } = fills[*at]?;
-        Some(total - retained).filter(|gain| gain * if is_short { 8 } else { 2 } > total)
-    };
+    let gain = |at: &usize| gain(fills[*at]?, is_short);
     if let Some(at) = (0..fills.len()).max_by_key(gain).filter(|at| gain(at).is_some()) {
         return Some(at..at + 1);
     }
@@ -137,7 +134,7 @@ mod tests {
         let (mut fills, mut written) = (Vec::new(), 0);
         for _ in 0..5_000 {
             fills.push(Some(Fill { retained: 1, total: 1 }));
-            while let Some(chosen) = choose(&fills, false, PART_BYTES) {
+            while let Some(chosen) = choose_range(&fills, false, PART_BYTES) {
                 let total = fills[chosen.clone()].iter().flatten().map(|fill| fill.total).sum();
                 fills.splice(chosen, [Some(Fill { retained: total, total })]);
                 written += total;
@@ -149,23 +146,23 @@ mod tests {
     #[test]
     fn a_merge_stays_within_its_limit() {
         let fills = [Some(Fill { retained: 10, total: 10 }); FAN_IN];
-        assert_eq!([79, 80].map(|bytes_max| choose(&fills, false, bytes_max)), [None, Some(0..FAN_IN)]);
+        assert_eq!([79, 80].map(|bytes_max| choose_range(&fills, false, bytes_max)), [None, Some(0..FAN_IN)]);
     }
 
     #[test]
     fn large_indexes_count_against_that_limit() {
         let fills = |index_bytes| [Some(Fill { retained: 9, total: 10 }.with_indexes(index_bytes)); FAN_IN];
-        assert_eq!([5, 40].map(|bytes| choose(&fills(bytes), false, 80)), [Some(0..FAN_IN), None]);
+        assert_eq!([5, 40].map(|bytes| choose_range(&fills(bytes), false, 80)), [Some(0..FAN_IN), None]);
     }
 
     #[test]
     fn a_part_that_is_lacking_is_left_alone() {
         let fill = |retained| Some(Fill { retained, total: 10 });
-        assert_eq!(choose(&[fill(9), fill(0), fill(0), None, fill(0)], false, PART_BYTES), Some(1..3));
+        assert_eq!(choose_range(&[fill(9), fill(0), fill(0), None, fill(0)], false, PART_BYTES), Some(1..3));
         assert_eq!(
-            [false, true].map(|is_short| choose(&[None, fill(7)], is_short, PART_BYTES)),
+            [false, true].map(|is_short| choose_range(&[None, fill(7)], is_short, PART_BYTES)),
             [None, Some(1..2)]
         );
-        assert_eq!(choose(&[[fill(10); 7].as_slice(), &[None]].concat(), false, PART_BYTES), None);
+        assert_eq!(choose_range(&[[fill(10); 7].as_slice(), &[None]].concat(), false, PART_BYTES), None);
     }
 }

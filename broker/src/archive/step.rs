@@ -1,4 +1,4 @@
-//! One step of the log start: archives the messages that must outlive the oldest segment, and deletes it.
+//! Archives the messages that must outlive the oldest segments.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,29 +12,30 @@ use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit};
 
 use super::change::{ArchiveError, INDEX_WEIGHT, PART_BYTES, Writer, part_bytes};
 use crate::housekeeping::retention_pins::relocatable_below;
-use crate::housekeeping::{log_start, relocate, retention};
+use crate::housekeeping::{log_start, relocate};
 use crate::node::Node;
 use crate::pull::verify::{self, VerifiedEntry};
 use crate::state::TopicConfig;
+use crate::state::archive::ChangeArchive;
 use crate::state::retention::Retention;
 
 /// Whether the topic holds its own messages, rather than those that wait for delivery to another.
-pub(super) fn is_archivable(topic: &TopicConfig) -> bool {
+pub fn is_archivable(topic: &TopicConfig) -> bool {
     !HOLDING_TOPICS.contains(&&*topic.name) || topic.name == protocol::names::TRANS_CHECK_MAX_TIME_TOPIC
 }
 
-/// Advances the log start to `to`, and archives the topics that `keeps` selects. Returns the bytes freed.
-pub(super) async fn advance(
+/// Archives the messages below `to` of the topics that `keeps` selects. Returns the change that lists their parts and
+/// moves the log start there, or `None` if there are no such messages.
+pub async fn archive(
     writer: &mut Writer,
     to: CommitlogOffset,
-    reason: &str,
-    keeps: impl Fn(&str, Retention) -> bool,
-) -> Result<u64, ArchiveError> {
+    keeps: impl Fn(Retention) -> bool,
+) -> Result<Option<ChangeArchive>, ArchiveError> {
     let (node, mut change) = (Arc::clone(&writer.node), writer.begin().await?);
     let decide = || -> BTreeMap<_, _> {
         let tables = node.group.tables().clone();
         let topics = tables.topics().filter(|topic| is_archivable(topic));
-        topics.map(|topic| (topic.name.clone(), keeps(&topic.name, tables.retention(&topic.name)))).collect()
+        topics.map(|topic| (topic.name.clone(), keeps(tables.retention(&topic.name)))).collect()
     };
     let (decided, from) = (decide(), node.group.log_start());
     let queues: Vec<_> = decided
@@ -75,11 +76,7 @@ pub(super) async fn advance(
         return Err(ArchiveError::Outdated);
     }
     change.log_start = to.0;
-    writer.commit(&change).await?;
-    let archived_bytes = change.added.iter().map(|id| id.bytes).sum();
-    retention::record_deletion(&node, node.group.node_id(), to, reason, archived_bytes);
-    let local_bytes = if change.bucket.is_some() { 0 } else { archived_bytes };
-    Ok(to.0.saturating_sub(from.0).saturating_sub(local_bytes))
+    Ok((!change.archived.is_empty()).then_some(change))
 }
 
 /// The messages that have yet to be archived.

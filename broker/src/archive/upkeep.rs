@@ -14,15 +14,13 @@ use tracing::{info, warn};
 
 use super::bucket::objects;
 use super::transfer;
+use crate::config::thresholds::{self, SHORT_PERCENT};
 use crate::housekeeping::scrub::{PAUSE, pause_after};
-use crate::housekeeping::shortage::SHORT_PERCENT;
 use crate::node::Node;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the work is done although nothing seems to have changed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// The spare file takes at most this share of the disk.
-const SPARE_PERCENT_MAX: u64 = 5;
 const FOOTERS_IN_FLIGHT: usize = 32;
 
 pub(super) async fn run(node: &Arc<Node>) {
@@ -69,7 +67,7 @@ async fn tidy(node: &Arc<Node>) -> io::Result<()> {
             .available_bytes
             .saturating_sub((101 - SHORT_PERCENT) * percent + node.group.log.granted_bytes());
         Spare(node.group.archive.dir())
-            .grow((segment_bytes + segment_bytes / 4).min(SPARE_PERCENT_MAX * percent), room_bytes)
+            .grow(thresholds::spare_bytes(space.total_bytes, segment_bytes), room_bytes)
     })
     .await
 }

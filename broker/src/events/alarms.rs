@@ -128,11 +128,8 @@ impl Alarms {
 
     fn check_retention(&mut self, node: &Node) {
         self.0.extend(archive::alarms(node));
+        self.0.extend(crate::space::alarms(node));
         self.add(Kind::Clock, profiles::clock_alarm(node));
-        self.add(
-            Kind::Retention,
-            node.group.retention_pins.lock().iter().map(|pin| format!("old segments are kept for {pin}")),
-        );
         let jumped_ms = node.clock_jumped_ms.load(Ordering::Relaxed);
         if jumped_ms != 0 {
             let jumped = jumped_ms / 1_000;

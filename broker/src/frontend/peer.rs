@@ -24,7 +24,7 @@ use crate::frontend::dispatch::unsupported;
 use crate::frontend::http::status::build_status;
 use crate::frontend::peer_replies::PeerReplies;
 use crate::housekeeping::pause_detector;
-use crate::housekeeping::{backup_hold, grpc_gossip, profiles, rates, repair, retention};
+use crate::housekeeping::{backup_hold, grpc_gossip, profiles, rates, repair};
 use crate::node::Node;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -149,7 +149,7 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
             repair::serve_entries(&node, first_index, next_index).await
         }
         Ok(PeerRequest::DeleteSegments(request)) => {
-            retention::handle_peer_request(&node, from, request).await
+            crate::space::requests::handle_peer_request(&node, from, request).await
         }
         // The registry is stale until it has been reset.
         Ok(PeerRequest::SyncClients(_) | PeerRequest::PushToClient(_))

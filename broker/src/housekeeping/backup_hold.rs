@@ -6,9 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use store::CommitlogOffset;
 
-use crate::housekeeping::disk::used_percent;
+use crate::config::thresholds;
 use crate::housekeeping::log_start::first_served;
-use crate::housekeeping::shortage::SHORT_PERCENT;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::{Node, serving_peers};
 
@@ -36,7 +35,7 @@ pub async fn group_limit(node: &Node, wanted: CommitlogOffset) -> CommitlogOffse
 /// space.
 pub fn local_limit(node: &Node, wanted: CommitlogOffset) -> Option<CommitlogOffset> {
     let space = crate::housekeeping::disk::fullest_space(node).ok()?;
-    if node.group.is_disk_full() || used_percent(space) > SHORT_PERCENT {
+    if node.group.is_disk_full() || thresholds::is_short(space, node.group.log.segment_bytes()) {
         return None;
     }
     let limit = node.services.backups.limit(wanted, first_served(node), node.monotonic());

@@ -13,21 +13,20 @@ use store::CommitlogOffset;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
+use crate::config::thresholds::{FULL_FREE_SEGMENTS, SHORT_PERCENT, reserve_bytes, used_percent};
 use crate::housekeeping::relocate;
 use crate::housekeeping::retention_pins::backlogs;
-use crate::housekeeping::shortage::SHORT_PERCENT;
 use crate::node::Node;
 use crate::node::reserve::DiskCheck;
 use crate::node::ticks::Ticks;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval within this many segments of the reserve, where freed space must count before the log gets there.
+const NEAR_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const NEAR_SEGMENTS: u64 = 4;
 /// How often a leader whose log is growing asks its followers whether their disks are full.
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(500);
-/// Disk usage above which sends may be rejected. From RocketMQ's `diskSpaceWarningLevelRatio`.
-const FULL_PERCENT: u64 = 90;
-/// Segments' worth of space to keep free: one to preallocate, and one for the files outside the log.
-const SEGMENTS_AHEAD: u64 = 2;
 /// More than the log can grow between two checks.
 const FAR_BYTES: u64 = 4 << 30;
 /// In-flight proposals can fill more than one segment of this size or smaller. With such segments, the next
@@ -47,6 +46,7 @@ pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
                 biased;
                 is_running = ticks.next() => if !is_running { break },
                 () = log_replaced(&node, checked_end) => {}
+                () = node.timer.tick(NEAR_CHECK_INTERVAL), if is_nearing_reserve(&node) => {}
             }
             let appended = node.group.log.ends().appended;
             if let Err(error) = check_disk(&node).await {
@@ -58,6 +58,12 @@ pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     };
     let followers = watch_followers(&node, shutdown.clone());
     tokio::join!(own_disk, followers, relocate::run(Arc::clone(&node), shutdown.clone()));
+}
+
+fn is_nearing_reserve(node: &Node) -> bool {
+    let (log, reserve) = (&node.group.log, &node.group.reserve);
+    !reserve.is_reached.load(Ordering::Relaxed)
+        && reserve.is_overrun(|| log.ends().appended.plus(NEAR_SEGMENTS * log.segment_bytes()))
 }
 
 /// Waits until the log starts beyond `checked_end`, as it does after a snapshot. The limits on its end are then out of date,
@@ -85,23 +91,19 @@ async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
     node.group.raft.set_reserved_bytes(release_bytes);
     node.group.raft.set_capacity_end(capacity_end(appended, available, segment_bytes));
     let reserve = &node.group.reserve;
-    let spare_bytes = available.saturating_sub(release_bytes.max(segment_bytes * SEGMENTS_AHEAD));
+    let spare_bytes = available.saturating_sub(release_bytes.max(segment_bytes * FULL_FREE_SEGMENTS));
     // A new part borrows from the reserve for a moment, which must not stop sends. The earlier limits still hold.
     let is_replacing = node.services.archiver.is_replacing(node.monotonic());
-    let limit = |space, earlier: Option<u64>| {
-        let end = reserve_reached_at(appended, space, segment_bytes, release_bytes)?;
-        Some(earlier.filter(|_| is_replacing).map_or(end, |earlier| earlier.max(end)))
-    };
-    // The queues and the index grow too.
-    let cautious = Space { available_bytes: available.saturating_sub(segment_bytes / 4), ..space };
     reserve.set_check(DiskCheck {
-        headroom_end: limit(cautious, reserve.headroom_end()),
+        release_bytes,
         is_short: used > node.live().storage.disk_used_percent_max.min(SHORT_PERCENT)
             || reserve.is_reached_by_follower.load(Ordering::Relaxed),
         spare_segments: spare_bytes / 2 / segment_bytes,
     });
     let earlier = reserve.reached_at.load(Ordering::Relaxed);
-    reserve.reached_at.store(limit(space, Some(earlier)).unwrap_or(0), Ordering::Relaxed);
+    let reached_at = reserve_reached_at(appended, space, segment_bytes, release_bytes);
+    let reached_at = reached_at.map_or(0, |end| if is_replacing { earlier.max(end) } else { end });
+    reserve.reached_at.store(reached_at, Ordering::Relaxed);
     let is_excused = is_replacing && appended < earlier && !reserve.is_reached.load(Ordering::Relaxed);
     let is_full = is_full(space, segment_bytes, release_bytes) && !is_excused;
     if reserve.is_reached.swap(is_full, Ordering::Relaxed) != is_full {
@@ -167,12 +169,8 @@ async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// Sends stop when the remaining space is needed to release pins. They also stop when usage is above the
-/// warning level and the next segments do not fit. Neither of those two conditions is sufficient alone: a
-/// large disk at 91% has days left, and a small test disk never had a gigabyte to begin with.
 fn is_full(space: Space, segment_bytes: u64, release_bytes: u64) -> bool {
-    space.available_bytes < release_bytes
-        || (used_percent(space) > FULL_PERCENT && space.available_bytes < segment_bytes * SEGMENTS_AHEAD)
+    space.available_bytes < reserve_bytes(space.total_bytes, segment_bytes, release_bytes)
 }
 
 /// The end of the last segment that fits on the disk, for a log that ends at `appended`. `None` if that is
@@ -186,9 +184,8 @@ fn capacity_end(appended: u64, available_bytes: u64, segment_bytes: u64) -> Opti
 /// The log end at which [`is_full`] will become true, given that the log currently ends at `appended`.
 /// Entering a segment allocates the next one. `None` if that point cannot be reached before the next check.
 fn reserve_reached_at(appended: u64, space: Space, segment_bytes: u64, release_bytes: u64) -> Option<u64> {
-    let warning_bytes = space.total_bytes / 100 * (100 - FULL_PERCENT);
-    let reserve_bytes = release_bytes.max(warning_bytes.min(segment_bytes * SEGMENTS_AHEAD));
-    let spare_bytes = space.available_bytes.saturating_sub(reserve_bytes);
+    let spare_bytes =
+        space.available_bytes.saturating_sub(reserve_bytes(space.total_bytes, segment_bytes, release_bytes));
     (spare_bytes < FAR_BYTES)
         .then(|| (appended / segment_bytes + spare_bytes / segment_bytes + 1) * segment_bytes)
 }
@@ -213,12 +210,6 @@ pub fn fullest_space(node: &Node) -> io::Result<Space> {
     Ok(std::cmp::max_by_key(disk.space(&storage.root)?, disk.space(&storage.commitlog)?, |space| {
         used_percent(*space)
     }))
-}
-
-/// Returns the disk usage in percent, rounded up.
-pub fn used_percent(space: Space) -> u64 {
-    let used = space.total_bytes.saturating_sub(space.available_bytes);
-    (used * 100).div_ceil(space.total_bytes.max(1))
 }
 
 #[cfg(test)]

@@ -1,10 +1,9 @@
 //! Keeps this node in sync with the replicated log start: trims the consume queues and the key index to it,
-//! and purges the segments below it. `retention.rs` decides where the log starts.
+//! and purges the segments below it. `space/` decides where the log starts.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use platform::watch;
 use raft::{ChangeError, Priority, Proposal, View};
 use store::{CommitlogOffset, codec};
@@ -14,19 +13,17 @@ use tracing::{info, warn};
 use crate::node::Node;
 use crate::node::deleted_unread;
 use crate::node::group::SUBMIT_TIMEOUT;
-use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::submit::{self, SubmitError, Ticket};
-use crate::state::{AdvanceLogStart, Outcome};
+use crate::state::Outcome;
 
 /// How soon a failed or incomplete step is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(5);
-const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Follows the log start until shutdown.
 pub async fn follow(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     // Separate loops, because a purge waits for followers that are still being sent the old entries.
-    let loops = async { tokio::join!(keep_trimmed(&node), keep_purged(&node), reconcile_log_start(&node)) };
+    let loops = async { tokio::join!(keep_trimmed(&node), keep_purged(&node)) };
     tokio::select! {
         biased;
         _ = shutdown.wait_for(|stop| *stop) => {}
@@ -34,15 +31,8 @@ pub async fn follow(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// Proposes a new log start in `term`, and returns once this node's min offsets reflect it.
-///
-/// # Errors
-/// If the proposal was not applied in time.
-pub async fn commit(node: &Node, term: u64, start: CommitlogOffset) -> Result<(), SubmitError> {
-    commit_effect(node, term, &AdvanceLogStart { offset: start.0 }).await.map(drop)
-}
-
-/// Like [`commit`], for any effect that frees space. Returns whether it changed anything.
+/// Proposes an effect that frees space in `term`, and returns once this node's min offsets reflect it. Returns whether
+/// it changed anything.
 ///
 /// # Errors
 /// If the proposal was not applied in time.
@@ -157,35 +147,6 @@ async fn keep_purged(node: &Node) {
         }
         wait_for_change(&mut views, || node.group.log_start() != start).await;
     }
-}
-
-/// Raises the log start past the messages that every voter lacks, so that consumers do not wait for them forever.
-async fn reconcile_log_start(node: &Node) {
-    loop {
-        if let Some(term) = node.group.serving_term().filter(|_| node.group.lacks_retained_messages())
-            && let Some(first) = first_held(node).await.filter(|first| *first > node.group.log_start())
-        {
-            match commit(node, term, first).await {
-                Ok(()) => {
-                    info!(log_start = first.0, "advanced the log start to the first entry that a voter has");
-                }
-                Err(error) => warn!(%error, "failed to advance the log start past missing entries; retrying"),
-            }
-        }
-        tokio::time::sleep(RETRY_INTERVAL).await;
-    }
-}
-
-/// The first offset that any voter has, or `None` unless all of them respond.
-async fn first_held(node: &Node) -> Option<CommitlogOffset> {
-    let ask = async |peer| match node.call_peer(peer, &PeerRequest::Status, STATUS_TIMEOUT).await? {
-        PeerResponse::Status { log_min, .. } => Some(CommitlogOffset(log_min)),
-        _ => None,
-    };
-    let mut others = node.group.views.borrow().voters.clone();
-    others.retain(|id| *id != node.group.node_id());
-    let mut firsts = join_all(others.into_iter().map(ask)).await.into_iter();
-    firsts.try_fold(node.group.log.ends().min, |lowest, first| Some(lowest.min(first?)))
 }
 
 /// Returns when `has_changed` holds, or after [`RETRY_INTERVAL`].

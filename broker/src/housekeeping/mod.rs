@@ -26,7 +26,6 @@
 //! | `registration/` | registers with the name servers |
 //! | `relocate.rs` | copies half messages and popped messages out of expiring segments |
 //! | `repair.rs` | repairs damaged log entries from peers |
-//! | `retention.rs` | decides when segments are deleted |
 //! | `retention_pins.rs` | finds the messages that keep old segments alive |
 //! | `scrub.rs` | reads the whole log in the background to find damage |
 //! | `shortage.rs` | handles a node that is short of space while the others have room |
@@ -58,7 +57,6 @@ pub mod rates;
 pub mod registration;
 pub mod relocate;
 pub mod repair;
-pub mod retention;
 pub mod retention_pins;
 pub mod scrub;
 pub mod shortage;

@@ -1,19 +1,17 @@
-//! The tasks that run every ten seconds, in order: clock checks, preferred leader, statistics, quotas, idle clients
-//! and retention.
+//! The tasks that run every ten seconds, in order: clock checks, preferred leader, statistics, quotas and idle clients.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::watch;
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 use crate::housekeeping::clock_watch::ClockWatch;
 use crate::housekeeping::idle_clients::disconnect_idle_clients;
 use crate::housekeeping::peer_clocks::sync_with_peers;
 use crate::housekeeping::prefer_leader::prefer_leader;
 use crate::housekeeping::quota_events;
-use crate::housekeeping::retention::expire;
 use crate::node::Node;
 use crate::node::local_time;
 use crate::node::ticks::Ticks;
@@ -37,16 +35,15 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         quota_events::report(&node);
         node.stats.producers.rotate(node.monotonic());
         disconnect_idle_clients(&node);
-        if let Err(error) = expire(&node, false).await {
-            warn!(%error, "failed to delete old segments; retrying");
-        }
     }
 }
 
 /// Suspends age-based retention while the wall clock is distrusted.
 fn watch_clock(node: &Node, clock: &mut ClockWatch) {
-    let jumped_ms = clock.check(node.now_ms(), node.monotonic()).unwrap_or(0);
+    let now_ms = node.now_ms();
+    let jumped_ms = clock.check(now_ms, node.monotonic()).unwrap_or(0);
     let before_ms = node.clock_jumped_ms.swap(jumped_ms, Ordering::Relaxed);
+    node.services.space.lock().checked_wall_ms = Some(now_ms);
     if (before_ms == 0) != (jumped_ms == 0) {
         if jumped_ms == 0 {
             info!("the wall clock is trusted again; resuming age-based retention");

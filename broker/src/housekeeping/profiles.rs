@@ -82,7 +82,7 @@ pub fn own(node: &Node) -> Profile {
             .filter(|id| !archive.is_object(id))
             .map(|id| id.bytes)
             .sum(),
-        headroom_end: node.group.reserve.headroom_end(),
+        unlisted_bytes: node.group.archive.unlisted_bytes(),
         can_use_bucket: node.services.object_storage.settled_access(node.monotonic()) == Some(true),
         store_identity: node
             .platform
@@ -99,6 +99,13 @@ pub fn own(node: &Node) -> Profile {
         wall_ms: node.now_ms(),
         clock_skew_ms: 0,
     }
+}
+
+/// The profiles of this node and of the other voters that responded to the last survey.
+pub fn latest(node: &Node) -> BTreeMap<NodeId, Profile> {
+    let mut profiles = node.services.profiles.lock().latest.clone();
+    profiles.insert(node.group.node_id(), own(node));
+    profiles
 }
 
 /// Returns the profiles of this node and of the other voters that respond within a second.

@@ -11,6 +11,7 @@ use store::{CommitlogOffset, QueueOffset};
 use crate::node::Node;
 use crate::pull::relocated::locate;
 use crate::state::{COPY_QUEUE, Tables};
+use crate::timer;
 
 /// Messages sampled per queue to estimate the size of a backlog.
 const SAMPLE_MESSAGES: usize = 64;
@@ -32,20 +33,31 @@ pub struct PinnedQueue {
     pub offsets: Vec<u64>,
 }
 
-/// Returns the pins below `bound`, where retention wants the log to start, and asks the leader to move them
-/// forward.
+/// Returns an offset below which no pending message is stored, and the pins other than timer messages.
 ///
 /// # Errors
 /// If a queue cannot be read, which leaves it unknown what is safe to drop.
-pub fn pins_below(node: &Node, bound: CommitlogOffset) -> io::Result<Vec<RetentionPin>> {
-    node.group.reserve.want_start(bound);
+pub fn find(node: &Node) -> io::Result<(CommitlogOffset, Vec<RetentionPin>)> {
+    // The pins of unapplied entries are not known yet.
+    let end = node.group.applied_end();
     let tables = node.group.tables().clone();
     let all = [
-        half_messages(node, &tables, bound)?,
+        half_messages(node, &tables, end)?,
         delayed_messages(node, &tables)?,
-        popped_messages(node, &tables, bound)?,
+        popped_messages(node, &tables, end)?,
     ];
-    Ok(all.into_iter().flatten().filter(|pin| pin.from < bound).collect())
+    let pins: Vec<_> = all.into_iter().flatten().collect();
+    let first = pins.iter().map(|pin| pin.from).fold(end, CommitlogOffset::min);
+    Ok((timer::relocate::purge_bound(node, first)?, pins))
+}
+
+/// Lowers `wanted` to the last segment boundary below which nothing is pinned.
+///
+/// # Errors
+/// See [`find`].
+pub fn unpinned_bound(node: &Node, wanted: CommitlogOffset) -> io::Result<CommitlogOffset> {
+    let bound = find(node)?.0.min(wanted).0;
+    Ok(CommitlogOffset(bound - bound % node.group.log.segment_bytes()))
 }
 
 /// The half messages and popped messages below `bound` that can be replaced by a copy.
@@ -143,7 +155,7 @@ fn level_backlogs(node: &Node, tables: &Tables) -> Vec<Backlog> {
 /// The pin for popped messages, which are redelivered unless their consumer acknowledges them.
 fn popped_messages(node: &Node, tables: &Tables, bound: CommitlogOffset) -> io::Result<Option<RetentionPin>> {
     // A message popped in order is redelivered from its own queue, so it cannot be relocated. When space is
-    // short it expires like the unconsumed messages that are blocked behind it.
+    // short it is archived or expires like the unread messages behind it.
     let keeps_ordered = !node.group.is_disk_full() && !node.group.reserve.is_short(node.group.log.ends().min);
     let from = first_offset(node, tables, &pinned_pops(node, tables, bound, keeps_ordered)?)?;
     let description = format!("{} popped messages that are not yet acknowledged", tables.lease_count());

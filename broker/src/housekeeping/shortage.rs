@@ -13,54 +13,38 @@ use platform::watch;
 use raft::{NodeId, View, node_name};
 use tracing::warn;
 
+use crate::config::thresholds::{REFILL_PERCENT, SHORT_PERCENT};
 use crate::housekeeping::profiles;
 use crate::node::Node;
 use crate::node::services::profiles::Profile;
 use crate::node::ticks::Ticks;
 
-/// Disk usage above which a node is short of space. From RocketMQ's `diskSpaceCleanForciblyRatio`.
-pub const SHORT_PERCENT: u64 = 85;
-/// Disk usage from which the leader warns.
-pub const WARNING_PERCENT: u64 = 80;
-/// A partial copy is refilled if the whole log leaves its disk at most this full.
-const REFILL_PERCENT: u64 = 80;
 /// How long the log must fit before a refill. Retention runs meanwhile, and may make the copy unnecessary.
 const REFILL_DELAY: Duration = Duration::from_secs(20);
 /// A queue unit, and index entries for the id and one key.
 const INDEX_BYTES_PER_MESSAGE: u64 = 3 * store::UNIT_BYTES as u64;
 const REFILL_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a voter that misses a survey counts as short after its request for a deletion, which it repeats every ten seconds.
-const REQUEST_LIFETIME: Duration = Duration::from_secs(12);
 
 /// Whether a node lacks room for everything that the group retains.
 pub fn is_short(node: &Node, profile: &Profile) -> bool {
-    profile.used_percent_from(node.group.log_start().0).is_some_and(|used| used > SHORT_PERCENT)
+    profile.is_short_from(node.group.log_start().0, node.group.log.segment_bytes())
 }
 
-/// The voters that are short, if they leave no majority with room. A silent voter is not short, or a restart would
-/// delete messages.
-pub fn short_majority(node: &Node, profiles: &BTreeMap<NodeId, Profile>) -> Option<Vec<NodeId>> {
-    let mut voters = node.group.views.borrow().voters.clone();
-    let (count, short_at) = (voters.len(), node.services.profiles.lock().short_at.clone());
-    let has_asked =
-        |id: &NodeId| short_at.get(id).is_some_and(|at| node.monotonic() < *at + REQUEST_LIFETIME);
-    voters.retain(|id| profiles.get(id).map_or_else(|| has_asked(id), |profile| is_short(node, profile)));
-    (2 * voters.len() >= count).then_some(voters)
-}
-
-/// Says that `voters` are short of space.
-pub fn describe_short(voters: Vec<NodeId>) -> String {
-    let names: Vec<_> = voters.into_iter().map(node_name).collect();
-    format!("the disk of {} is more than {SHORT_PERCENT} % full", names.join(" and of "))
-}
-
-/// Whether the group would start to delete unexpired messages if only `voters` were left.
-pub async fn would_force_deletion(node: &Node, voters: &[NodeId]) -> bool {
-    let profiles = profiles::survey(node).await;
+/// Whether the short ones among `voters` leave no majority with room. A silent voter is not short.
+fn lack_room(node: &Node, voters: &[NodeId], profiles: &BTreeMap<NodeId, Profile>) -> bool {
     let short = voters.iter().filter_map(|id| profiles.get(id)).filter(|profile| is_short(node, profile));
-    node.live().storage.clean_forcibly
-        && 2 * short.count() >= voters.len().max(1)
-        && short_majority(node, &profiles).is_none()
+    2 * short.count() >= voters.len().max(1)
+}
+
+/// Whether no majority of the voters has room.
+pub fn is_group_short(node: &Node, profiles: &BTreeMap<NodeId, Profile>) -> bool {
+    lack_room(node, &node.group.raft.view().voters, profiles)
+}
+
+/// Whether the group would become short of space if only `voters` were left.
+pub async fn would_become_short(node: &Node, voters: &[NodeId]) -> bool {
+    let profiles = profiles::survey(node).await;
+    lack_room(node, voters, &profiles) && !is_group_short(node, &profiles)
 }
 
 /// Whether this node may drop segments that the group retains: another voter has them, and the group is not about to
@@ -76,7 +60,7 @@ pub async fn may_drop_alone(node: &Node) -> bool {
     is_voter
         && has_full_copy
         && is_short(node, &profiles[&own_id])
-        && (node.group.lacks_retained_messages() || short_majority(node, &profiles).is_none())
+        && (node.group.lacks_retained_messages() || !is_group_short(node, &profiles))
 }
 
 /// The voters that report being partial copies.
@@ -192,10 +176,8 @@ async fn may_refill(node: &Node) -> bool {
 
 /// Whether half of the disks are more than `percent` full, going by the last survey and the log's growth since.
 pub fn seems_above(node: &Node, percent: u64) -> bool {
-    let (own, mut all): (_, BTreeMap<NodeId, Profile>) =
-        (profiles::own(node), node.services.profiles.lock().latest.clone());
-    let log_bytes = own.log_end.saturating_sub(node.group.log_start().0);
-    all.insert(node.group.node_id(), own);
+    let log_bytes = node.group.log.ends().appended.0.saturating_sub(node.group.log_start().0);
+    let all = profiles::latest(node);
     let above = all
         .values()
         .filter(|profile| profile.used_percent_with(log_bytes + profile.lacking_bytes) > Some(percent));

@@ -25,11 +25,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a peer has to report whether it can lead.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A disk that stays full for this long is not about to have room.
+const RELIEF_TIME: Duration = Duration::from_secs(10);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Publishes whether this node is fit to lead, and steps down while it is not, until shutdown.
 pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut last_attempt: Option<Duration> = None;
+    let mut had_room_at = node.monotonic();
     let mut displacer = Displacer::new(node.monotonic());
     loop {
         tokio::select! {
@@ -45,7 +48,11 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             pull::finish_all(&node);
         }
         displacer.tick(&node);
-        let Some(reason) = reason.filter(|_| view.is_leader() && !is_making_room(&node)) else {
+        if !node.group.is_own_disk_full() {
+            had_room_at = node.monotonic();
+        }
+        let full_for = node.monotonic().saturating_sub(had_room_at);
+        let Some(reason) = reason.filter(|_| view.is_leader() && !is_making_room(&node, full_for)) else {
             last_attempt = None;
             node.services.keeps_leadership.store(false, Ordering::Relaxed);
             continue;
@@ -59,19 +66,13 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
 }
 
 /// Whether this leader is only full for a moment, along with the others. A transfer would interrupt the relief.
-fn is_making_room(node: &Node) -> bool {
-    let is_group_short = || {
-        let mut all = node.services.profiles.lock().latest.clone();
-        all.insert(node.group.node_id(), profiles::own(node));
-        shortage::short_majority(node, &all).is_some()
-    };
-    let is_recent = node.services.headroom.overdraft.lock().is_open(node.monotonic());
-    is_recent
+fn is_making_room(node: &Node, full_for: Duration) -> bool {
+    full_for < RELIEF_TIME
         && node.group.is_own_disk_full()
         && !node.group.is_out_of_space()
         && node.group.is_full_copy()
         && !node.services.routes.is_draining()
-        && is_group_short()
+        && shortage::is_group_short(node, &profiles::latest(node))
 }
 
 /// Publishes this node's fitness to its peers. Returns the reason if it should not lead.

@@ -134,15 +134,18 @@ pub fn count_within(tables: &Tables, removed: &ByQueue<Range<u64>>) -> BTreeMap<
             }
         }
     }
-    // A group has no offset for its retry topic until it first reads from there.
+    // A group has no offset for its retries until it first reads from there, and rarely one for its dead letters.
     for (topic, queues) in removed {
         let group = names::parts_of_pop_retry_topic(topic)
             .map(|(group, _)| group)
-            .or(names::group_of_retry_topic(topic));
-        let count = queues.values().map(|offsets| offsets.end.saturating_sub(offsets.start)).sum();
-        if let Some(group) = group.filter(|group| count > 0 && tables.group(group).is_some())
-            && tables.consumer_offsets(group, topic).next().is_none()
-        {
+            .or(names::group_of_retry_topic(topic))
+            .or(names::group_of_dlq_topic(topic).filter(|_| tables.groups_consuming(topic).next().is_none()));
+        let Some(group) = group.filter(|group| tables.group(group).is_some()) else { continue };
+        let unresent = queues
+            .iter()
+            .flat_map(|(id, offsets)| tables.resent_letters().unresent(topic, *id, offsets.clone()));
+        let count = unresent.map(|offsets| offsets.end - offsets.start).sum();
+        if count > 0 && tables.consumer_offsets(group, topic).next().is_none() {
             lost.insert(Subscription { group: group.to_owned(), topic: topic.clone() }, count);
         }
     }

@@ -66,8 +66,6 @@ pub struct Group {
     pub(crate) budget: Mutex<TableBudget>,
     /// Whether sends are rejected for lack of disk space, and what the remaining space may be used for.
     pub(crate) reserve: Reserve,
-    /// The reasons why expired segments are being kept, such as an open half message.
-    pub(crate) retention_pins: Mutex<Vec<String>>,
     /// Held while a topic or group is being deleted.
     pub(crate) deletion: tokio::sync::Mutex<()>,
     /// Write-locked while offsets are reset, and read-locked while a consumer takes a reset, which must not

@@ -88,10 +88,10 @@ pub enum PeerRequest {
     CheckBucket { link: BucketLink, number: u64 },
 }
 
-/// A node's request to advance the log start.
+/// A node's request about old segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletionRequest {
-    /// The highest commitlog offset to advance the log start to.
+    /// The commitlog offset below which the node wants to drop its segments.
     pub before: u64,
     pub cause: DeletionCause,
 }
@@ -99,11 +99,11 @@ pub struct DeletionRequest {
 /// The reason a node wants segments deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeletionCause {
-    /// The segments have expired.
+    /// Retired: the leader finds expired segments by itself.
     Age,
     /// An operator wants the expired segments deleted now.
     Operator,
-    /// The node's disk is nearly full, so their age does not matter.
+    /// The node's disk is full.
     DiskPressure,
 }
 

@@ -17,8 +17,8 @@ pub struct DiskCheck {
     pub is_short: bool,
     /// How many segments after the oldest one may be relocated without touching the reserve.
     pub spare_segments: u64,
-    /// A log end that is safely short of the reserve; `None` if that is far away.
-    pub headroom_end: Option<u64>,
+    /// The free space that relocating the pending messages needs.
+    pub release_bytes: u64,
 }
 
 /// This node's view of the group's disk space.
@@ -38,7 +38,6 @@ pub struct Reserve {
     wanted_start: AtomicU64,
     /// Like `wanted_start`, but for requests from a node that is low on space.
     urgent_start: AtomicU64,
-    is_relocation_paused: AtomicBool,
 }
 
 impl Reserve {
@@ -46,9 +45,9 @@ impl Reserve {
         *self.check.lock()
     }
 
-    /// See [`DiskCheck::headroom_end`].
-    pub fn headroom_end(&self) -> Option<u64> {
-        self.check().headroom_end
+    /// See [`DiskCheck::release_bytes`].
+    pub fn release_bytes(&self) -> u64 {
+        self.check().release_bytes
     }
 
     pub fn set_check(&self, check: DiskCheck) {
@@ -71,11 +70,6 @@ impl Reserve {
         self.urgent_start.fetch_max(start.0, Ordering::Relaxed);
     }
 
-    /// Holds back relocations until sends are rejected. Each one fills the disk further before it frees a segment.
-    pub fn pause_relocation(&self, is_paused: bool) {
-        self.is_relocation_paused.store(is_paused, Ordering::Relaxed);
-    }
-
     /// Whether any node is known to be low on space, given that the log starts at `log_start`.
     pub fn is_short(&self, log_start: CommitlogOffset) -> bool {
         self.check().is_short || self.urgent_start.load(Ordering::Relaxed) > log_start.0
@@ -85,8 +79,7 @@ impl Reserve {
     pub fn limits(&self, log_start: CommitlogOffset, segment_bytes: u64, is_full: bool) -> ReleaseLimits {
         let segments = 1 + if is_full { 0 } else { self.check().spare_segments };
         let affordable = (log_start.0 / segment_bytes).saturating_add(segments).saturating_mul(segment_bytes);
-        let is_paused = !is_full && self.is_relocation_paused.load(Ordering::Relaxed);
-        let wanted = if is_paused { 0 } else { affordable.min(self.wanted_start.load(Ordering::Relaxed)) };
+        let wanted = affordable.min(self.wanted_start.load(Ordering::Relaxed));
         ReleaseLimits {
             deliver_below: CommitlogOffset(if is_full { affordable } else { u64::MAX }),
             move_timers_below: CommitlogOffset(wanted),
@@ -120,13 +113,11 @@ mod tests {
         };
         assert_eq!(limits(true), [300, 0, 0], "retention wants nothing yet");
         reserve.want_start(CommitlogOffset(900));
-        reserve.set_check(DiskCheck { is_short: false, spare_segments: 50, headroom_end: None });
+        reserve.set_check(DiskCheck { is_short: false, spare_segments: 50, release_bytes: 0 });
         assert_eq!(limits(false), [u64::MAX, 900, 0]);
-        reserve.set_check(DiskCheck { is_short: false, spare_segments: 2, headroom_end: None });
+        reserve.set_check(DiskCheck { is_short: false, spare_segments: 2, release_bytes: 0 });
         reserve.need_start(CommitlogOffset(300));
         assert_eq!(limits(false), [u64::MAX, 500, 500]);
-        reserve.pause_relocation(true);
-        assert_eq!(limits(false), [u64::MAX, 0, 0]);
         assert_eq!(limits(true), [300, 300, 300]);
     }
 }

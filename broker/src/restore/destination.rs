@@ -12,7 +12,6 @@ use store::{LogPoint, SlotFile};
 
 use super::error::{RestoreError, io_at};
 use crate::config::Storage;
-use crate::housekeeping::disk;
 
 /// The file that a running node has locked.
 const LOCK_FILE: &str = "lock";
@@ -96,8 +95,10 @@ impl<'a> Destination<'a> {
             let space = self.space(dir)?;
             let (dir, available) = (dir.clone(), space.available_bytes);
             let left = available.checked_sub(needed).ok_or(RestoreError::Space { dir, available, needed })?;
-            used_percent =
-                used_percent.max(disk::used_percent(platform::Space { available_bytes: left, ..space }));
+            used_percent = used_percent.max(crate::config::thresholds::used_percent(platform::Space {
+                available_bytes: left,
+                ..space
+            }));
         }
         Ok(used_percent)
     }

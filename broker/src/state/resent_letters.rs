@@ -2,6 +2,8 @@
 //!
 //! A row covers consecutive letters that one request resent, and is removed once retention has deleted them.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 use store::codec::Record;
 
@@ -99,6 +101,21 @@ impl ResentLetters {
     pub fn get(&self, topic: &str, queue_id: u32, queue_offset: u64) -> Option<(ResendTarget, u64)> {
         let run = run_of(self.queues.get(&(topic.to_owned(), queue_id))?, queue_offset)?;
         Some((run.target, run.resent_ms))
+    }
+
+    /// The ranges within `offsets` whose letters were never resent, in ascending order.
+    pub fn unresent(
+        &self,
+        topic: &str,
+        queue_id: u32,
+        offsets: Range<u64>,
+    ) -> impl Iterator<Item = Range<u64>> {
+        let (mut next, end) = (offsets.start, offsets.end);
+        let runs = self.queues.get(&(topic.to_owned(), queue_id)).into_iter();
+        let resent =
+            runs.flat_map(move |runs| runs.range(offsets.start..)).map(|(last, run)| run.first..last + 1);
+        let resent = resent.take_while(move |run| run.start < end).chain(std::iter::once(end..end));
+        resent.map(move |run| std::mem::replace(&mut next, run.end)..run.start).filter(|gap| !gap.is_empty())
     }
 
     pub(super) fn record(&mut self, effect: &LettersResent) {

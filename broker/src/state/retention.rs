@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::quota::parse_size;
+use crate::config::thresholds::DEAD_LETTER_HOURS;
 use crate::config::units::{HOUR_MS, parse_count, parse_time};
 
 pub const TIME_ATTRIBUTE: &str = "retention.time";
@@ -10,7 +11,7 @@ pub const SIZE_ATTRIBUTE: &str = "retention.bytes";
 /// RocketMQ's attribute, in hours.
 pub const RESERVE_ATTRIBUTE: &str = "reserve.time";
 
-/// By default, messages expire with the log.
+/// By default, messages other than dead letters expire with the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// Messages expire at this age, and no shortage of space deletes them earlier.
@@ -22,12 +23,13 @@ pub struct Retention {
 }
 
 impl Retention {
-    pub fn of(attributes: &BTreeMap<String, String>) -> Self {
+    pub fn of(topic: &str, attributes: &BTreeMap<String, String>) -> Self {
         let read = |name, parse: fn(&str) -> Option<u64>| attributes.get(name).and_then(|text| parse(text));
+        let hours = if topic.starts_with(protocol::names::DLQ_PREFIX) { DEAD_LETTER_HOURS } else { 0 };
         Self {
             time_ms: read(TIME_ATTRIBUTE, parse_time),
             bytes: read(SIZE_ATTRIBUTE, parse_size),
-            reserve_ms: read(RESERVE_ATTRIBUTE, parse_count).unwrap_or(0).saturating_mul(HOUR_MS),
+            reserve_ms: read(RESERVE_ATTRIBUTE, parse_count).unwrap_or(hours).saturating_mul(HOUR_MS),
         }
     }
 

@@ -518,7 +518,7 @@ impl Tables {
     /// The topic's retention. A pop's retry topic cannot be configured, and has that of the popped topic.
     pub fn retention(&self, name: &str) -> Retention {
         let name = protocol::names::parts_of_pop_retry_topic(name).map_or(name, |(_, topic)| topic);
-        self.topic(name).map(|topic| Retention::of(&topic.attributes)).unwrap_or_default()
+        self.topic(name).map(|topic| Retention::of(name, &topic.attributes)).unwrap_or_default()
     }
 
     /// The topic's send quota.

@@ -40,24 +40,14 @@ const TAKEN_MAX: u64 = 4 << 20;
 const TAKEN_PER_PENDING: u64 = 8;
 
 /// Returns how far towards `target` the log may be purged, which is up to the first pending timer record.
-/// Also requests the relocation of the records below `target`, so that a later purge can go further.
 ///
 /// # Errors
 /// Fails if the consume queue cannot be read.
 pub fn purge_bound(node: &Node, target: CommitlogOffset) -> io::Result<CommitlogOffset> {
-    node.group.reserve.want_start(target);
     let Some(queue) = node.group.queues.get(names::TIMER_TOPIC, QUEUE as u32) else { return Ok(target) };
     let end = queue.max().0;
     let first = node.group.tables().timers().first_pending(end).max(queue.min().0);
-    let Some(unit) = queue.unit(QueueOffset(first))? else { return Ok(target) };
-    if unit.offset < target {
-        debug!(
-            target = target.0,
-            first_waiting = unit.offset.0,
-            "retaining old segments for pending timer messages"
-        );
-    }
-    Ok(unit.offset.min(target))
+    Ok(queue.unit(QueueOffset(first))?.map_or(target, |unit| unit.offset.min(target)))
 }
 
 /// Runs until shutdown, and relocates records while this node is the leader.

@@ -165,10 +165,9 @@ async fn put(
     };
     let is_system = topics.first().is_some_and(|topic| names::is_system_topic(&topic.name));
     let changes_retention = |new: &TopicConfig| {
-        node.group
-            .tables()
-            .topic(&new.name)
-            .is_some_and(|old| Retention::of(&old.attributes) != Retention::of(&new.attributes))
+        node.group.tables().topic(&new.name).is_some_and(|old| {
+            Retention::of(&old.name, &old.attributes) != Retention::of(&new.name, &new.attributes)
+        })
     };
     let mut ticket = request.ticket();
     if topics.iter().any(changes_retention) {

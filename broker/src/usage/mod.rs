@@ -8,3 +8,4 @@ mod lite;
 pub mod quotas;
 pub mod requests;
 pub mod topics;
+pub mod unread;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use protocol::ResponseCode as code;
 use protocol::command::usage::{GetUsage, UpdateUserAttributes, Usage};
 
+use super::unread::Consumers;
 use super::{expiry, quotas, topics};
 use crate::access::users;
 use crate::housekeeping::disk::fullest_space;
@@ -47,7 +48,7 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
         let attributes =
             apply_changes(changes, TOPIC_ATTRIBUTES, attributes_of(name), store::codec::FEATURE_LEVEL)
                 .map_err(io::Error::other)?;
-        preview = Some(expiry::preview(node, name, Retention::of(&attributes))?);
+        preview = Some(expiry::preview(node, name, Retention::of(name, &attributes))?);
     }
     let is_truncated = topics.len().max(producers.len()).max(quotas.len()) > limit;
     let mut rates = BTreeMap::<&str, f64>::new();
@@ -56,7 +57,11 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     }
     topics.truncate(limit);
     let deadline = node.monotonic() + AGES_TIMEOUT;
+    let consumers = Consumers::new(node);
     for topic in &mut topics {
+        let progress = consumers.progress(&topic.name);
+        topic.unread_messages = Some(progress.unread_messages());
+        topic.unread_by = progress.holders.into_iter().map(|holder| holder.group).collect();
         let pair = |key| Some(format!("{key}={}", attributes_of(&topic.name)?.get(key)?));
         topic.retention = [TIME_ATTRIBUTE, SIZE_ATTRIBUTE, RESERVE_ATTRIBUTE]
             .into_iter()
@@ -70,7 +75,9 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     quotas.truncate(limit);
     let (available_bytes, ends) = (fullest_space(node)?.available_bytes, node.group.log.ends());
     let growth = node.stats.log_growth.bytes_per_second(node.monotonic(), ends.appended.0);
+    let shortage = node.services.space.lock().causes.iter().map(|cause| cause.text.clone()).collect();
     Ok(Usage {
+        shortage,
         archive_bytes: tables.archive().file_bytes(),
         expiry: preview,
         available_bytes,

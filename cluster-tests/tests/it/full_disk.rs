@@ -35,8 +35,13 @@ async fn a_group_frees_its_disks_although_waiting_messages_pin_the_oldest_segmen
     let half = client.send_half(&addr, &waiting, body("half", 0), "HALF", REQUEST_TIMEOUT).await.1.unwrap();
 
     let send = async || client.send(&addr, &load, body("load", 100_000), REQUEST_TIMEOUT).await.0;
+    eventually("a refusal", RECOVERY_TIMEOUT, async || (send().await != Outcome::Acked).then_some(())).await;
+    let end = client.max_offset(&addr, &load, REQUEST_TIMEOUT).await.unwrap();
+    client.create_group(&addr, client.group(), REQUEST_TIMEOUT).await.unwrap();
+    client.store_offset(&addr, &load, end, REQUEST_TIMEOUT).await.unwrap();
+    // Another program fills the remaining space completely.
+    (0..3).for_each(|id| cluster.fill_disk(id).unwrap());
     eventually("all disks to be full", RECOVERY_TIMEOUT, async || {
-        send().await;
         (cluster.view().await.statuses().filter(|(_, status)| status.disk_full).count() == 3).then_some(())
     })
     .await;
@@ -67,8 +72,6 @@ async fn a_group_frees_its_disks_although_waiting_messages_pin_the_oldest_segmen
             .then_some(())
     })
     .await;
-    // Another program fills the remaining space completely.
-    (0..3).for_each(|id| cluster.fill_disk(id).unwrap());
     let force = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("cleanFileForciblyEnable=true");
     // The leader whose disk filled first may still be transferring leadership.
     eventually("the setting to be accepted", RECOVERY_TIMEOUT, async || {
@@ -146,6 +149,7 @@ async fn a_flood_neither_deletes_nor_blocks_a_quiet_topic() {
     let (addr, flooded) = (cluster.broker_addr(leader), TestGroup::queues().remove(0));
     let quiet = harness::raw_client::Queue { topic: "orders".into(), queue_id: 0 };
     client.create_topic(&addr, &quiet.topic, 1, REQUEST_TIMEOUT).await.unwrap();
+    client.create_group(&addr, client.group(), REQUEST_TIMEOUT).await.unwrap();
     let mut sent = Vec::new();
     let mut send = async |bytes| {
         let value = sent.len().to_string();
@@ -167,6 +171,7 @@ async fn a_flood_neither_deletes_nor_blocks_a_quiet_topic() {
             }
             let burst = (0..16).map(|_| client.call(&addr, flood.clone(), REQUEST_TIMEOUT));
             tokio::join!(futures_util::future::join_all(burst), send(100));
+            client.store_offset(&addr, &flooded, stored, REQUEST_TIMEOUT).await.unwrap();
         }
     };
     tokio::time::timeout(RECOVERY_TIMEOUT, three_disks).await.expect("the flood keeps flowing");

@@ -65,6 +65,7 @@ impl World {
             queues: QUEUES.map(Arc::from).to_vec(),
             retries: false,
             retention: false,
+            expiry: false,
             proxy: false,
             scenario: "random".to_owned(),
             started_ms: 0,

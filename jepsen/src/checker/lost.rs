@@ -6,7 +6,7 @@
 //! drain has read past is lost whether or not the drain is complete.
 //!
 //! No fault excuses a loss, in either flush mode. In a run with retention, a message may be missing if it is
-//! below the first offset that the node reports for its queue.
+//! below the first offset that the node reports for its queue, and every consumer group has received it or it has expired.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -32,12 +32,20 @@ pub fn check(history: &History) -> Verdict {
     let drains = drains(history);
     let complete = complete_drains(history, &drains, &mut verdict);
     let stored = attempts_by_offset(history);
+    let received = received_offsets(history);
+    let is_unread = |send: &Send, offset| {
+        let is_consumed = received
+            .get(&*send.queue)
+            .is_some_and(|groups| groups.values().all(|offsets| offsets.contains(&offset)));
+        !is_consumed && !history.start.expiry
+    };
     for (send, acked, position) in history.acked_sends() {
         for node in &history.members {
             let Some(drain) = drains.get(&(node.clone(), send.queue.clone())) else { continue };
             let is_complete = complete.contains(&(node.clone(), send.queue.clone()));
             let passed = drain.highest.is_some_and(|highest| highest > position.queue_offset);
-            let is_retained = position.queue_offset >= drain.retained_from;
+            let is_retained =
+                position.queue_offset >= drain.retained_from || is_unread(send, position.queue_offset);
             if (is_complete || passed) && is_retained && !drain.attempts.contains(&*send.attempt) {
                 let offset = position.queue_offset;
                 let mut message = format!(
@@ -93,6 +101,16 @@ fn check_polled_messages(
             }
         }
     }
+}
+
+/// The offsets that polls have returned, by queue and consumer group.
+fn received_offsets(history: &History) -> HashMap<&str, HashMap<Option<&str>, HashSet<u64>>> {
+    let mut received = HashMap::<_, HashMap<_, HashSet<_>>>::new();
+    for read in history.reads.iter().filter(|read| !read.drain && history.start.retention) {
+        let offsets = received.entry(&*read.queue).or_default().entry(read.group.as_deref()).or_default();
+        offsets.extend(read.records.iter().map(|record| record.queue_offset));
+    }
+    received
 }
 
 /// The attempt that was read at each commitlog offset.
@@ -237,15 +255,19 @@ mod tests {
     }
 
     #[test]
-    fn retention_excuses_only_messages_below_the_first_offset() {
-        let anomalies = |retention, min| {
+    fn retention_excuses_only_consumed_or_expired_messages_below_the_first_offset() {
+        let anomalies = |(retention, expiry), min, polled: &[(&str, u64)]| {
             let mut script = Script::new();
             script.acked(1, "a", 0).acked(1, "b", 1).acked(1, "c", 2).drain_page("n0", &[("c", 2)], false);
-            let mut history = script.history();
-            (history.start.retention, history.reads[0].min) = (retention, Some(min));
+            let mut history = script.poll(9, polled).history();
+            (history.start.retention, history.start.expiry, history.reads[0].min) =
+                (retention, expiry, Some(min));
             check(&history).anomalies
         };
-        assert_eq!([anomalies(true, 2), anomalies(true, 1), anomalies(false, 2)], [0, 1, 2]);
+        let both = [("a", 0), ("b", 1)];
+        assert_eq!([2, 1].map(|min| anomalies((true, false), min, &both)), [0, 1]);
+        assert_eq!(anomalies((false, false), 2, &both), 2);
+        assert_eq!([false, true].map(|expiry| anomalies((true, expiry), 2, &both[..1])), [1, 0]);
     }
 
     #[test]

@@ -37,6 +37,7 @@ impl Script {
             queues: vec![QUEUE.into()],
             retries: false,
             retention: false,
+            expiry: false,
             proxy: false,
             scenario: "hand-made".to_owned(),
             seed: 0,

@@ -238,6 +238,9 @@ pub struct Start {
     /// Whether the group may delete its oldest messages during the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retention: bool,
+    /// Whether those may be unread, because they expire.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expiry: bool,
     /// Whether the workloads connect through `trireme proxy`. Their operations then have `proxy` as their
     /// `node`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

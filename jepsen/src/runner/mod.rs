@@ -400,6 +400,7 @@ pub(crate) fn record_start(clients: &Clients, scenario: &str, seed: u64) -> Resu
         queues: clients.queues.iter().map(|queue| queue.to_string().into()).collect(),
         retries: false,
         retention: clients.retention,
+        expiry: false,
         proxy: clients.proxy.is_some(),
         scenario: scenario.to_owned(),
         seed,

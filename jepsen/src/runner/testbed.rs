@@ -224,6 +224,12 @@ impl Testbed {
         }
         if matches!(self.group, Group::Attached(_)) {
             names.push(client.group().to_owned());
+        } else {
+            for spec in workload.iter().filter(|spec| spec.kind == WorkloadKind::Log) {
+                names.extend(
+                    (0..spec.groups).map(|group| crate::workload::poller_group_name(&self.prefix, group)),
+                );
+            }
         }
         names
     }

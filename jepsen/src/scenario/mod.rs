@@ -106,7 +106,7 @@ pub struct ClusterSpec {
 }
 
 impl ClusterSpec {
-    /// Whether the nodes delete their oldest messages when their disks fill up. The harness turns that off by
+    /// Whether the nodes delete consumed messages when their disks fill up. The harness turns that off by
     /// default.
     pub fn has_forced_retention(&self) -> bool {
         !self.bucket

@@ -206,6 +206,11 @@ pub fn group_name(prefix: &str, number: usize) -> String {
     format!("{prefix}og{number}")
 }
 
+/// The name of a consumer group of `log`. It commits offsets only in a run with retention.
+pub fn poller_group_name(prefix: &str, number: usize) -> String {
+    format!("{prefix}lg{number}")
+}
+
 /// The name of the consumer group of `ordered`.
 pub fn ordered_group_name(prefix: &str) -> String {
     format!("{prefix}ordered")

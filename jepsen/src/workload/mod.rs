@@ -38,7 +38,8 @@ use tokio::time::{Instant, timeout_at};
 use crate::scenario::{Workload, WorkloadKind};
 
 pub use clients::{
-    Clients, Delay, PROXY, SendOptions, Switches, group_name, ordered_group_name, pop_group_name, topic_name,
+    Clients, Delay, PROXY, SendOptions, Switches, group_name, ordered_group_name, poller_group_name,
+    pop_group_name, topic_name,
 };
 pub use delay::{finish as finish_delayed, wait_for_all as wait_for_delayed};
 pub use drain::{LEADER, drain, send_sentinels};

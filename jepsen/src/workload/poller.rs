@@ -6,9 +6,9 @@ use std::time::Duration;
 use harness::raw_client::{Page, PulledMessage, Queue};
 use rand::Rng;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::clients::{Clients, Switches, error_fields};
+use super::clients::{Clients, Switches, error_fields, poller_group_name};
 use crate::history::{Fields, Function, Kind, Process, Record};
 
 /// The poll interval after an empty response.
@@ -22,6 +22,7 @@ const SEEK_ONE_IN: u32 = 50;
 /// The longest distance of a seek.
 const SEEK_BACK_MAX: u64 = 100;
 const PULL_TIMEOUT: Duration = Duration::from_secs(3);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Publishes the offset after the last message read to `progress`.
 pub(super) async fn run(
@@ -40,6 +41,8 @@ pub(super) async fn run(
     idle_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     busy_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut busy = false;
+    let (committer, mut commit_at) =
+        (clients.client.for_group(&poller_group_name(&clients.prefix, group)), Instant::now());
     let seek = |position| {
         let fields =
             Fields { queue: Some(queue.to_string().into()), from: Some(position), ..Fields::default() };
@@ -70,6 +73,12 @@ pub(super) async fn run(
                 }
             }
             Err(()) => node = clients.nodes.next_member(node),
+        }
+        // Only consumed messages make room on a full disk.
+        if clients.retention && Instant::now() >= commit_at {
+            let consumed = *progress.borrow();
+            committer.commit_offset(&clients.addr(node), &queue, consumed, COMMIT_TIMEOUT).await;
+            commit_at = Instant::now() + IDLE_INTERVAL;
         }
         if rng.random_range(0..SEEK_ONE_IN) == 0 && position > 0 {
             position -= rng.random_range(1..=position.min(SEEK_BACK_MAX));

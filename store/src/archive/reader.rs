@@ -107,6 +107,14 @@ impl Archive {
         Ok(())
     }
 
+    /// The size of the files that do not count yet, or any longer.
+    pub fn unlisted_bytes(&self) -> u64 {
+        let catalog = self.catalog.read();
+        let unlisted =
+            catalog.loaded.iter().filter(|(id, part)| !part.is_remote() && !catalog.listed.contains(id));
+        unlisted.map(|(id, _)| id.bytes).sum()
+    }
+
     /// The listed parts that are missing or damaged here, oldest first.
     pub fn lacking(&self) -> Vec<PartId> {
         self.catalog.read().lacking.iter().copied().collect()

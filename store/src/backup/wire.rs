@@ -83,6 +83,12 @@ impl DiskUsage {
         self.boot_id == other.boot_id && (self.device == other.device || looks_equal)
     }
 
+    /// Its space after adding and removing these bytes.
+    pub fn space(&self, added: u64, removed: u64) -> Space {
+        let used = self.used_bytes.saturating_add(added).saturating_sub(removed);
+        Space { total_bytes: self.total_bytes, available_bytes: self.total_bytes.saturating_sub(used) }
+    }
+
     /// How full it would be after adding and removing these bytes, in percent and rounded up.
     pub fn used_percent(&self, added: u64, removed: u64) -> u64 {
         let used = self.used_bytes.saturating_add(added).saturating_sub(removed);

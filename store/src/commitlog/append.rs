@@ -32,6 +32,11 @@ static ZEROS: [u8; 4096] = [0; 4096];
 /// The next segment is preallocated once less than this, or less than half a segment, remains.
 const PREALLOCATE_AHEAD_BYTES: u64 = 128 << 20;
 
+/// How far ahead of the log's end its files reach, at least.
+pub fn preallocated_bytes(segment_bytes: u64) -> u64 {
+    (segment_bytes / 2).max(PREALLOCATE_AHEAD_BYTES.min(segment_bytes))
+}
+
 /// Entries that have been assigned offsets but are not yet written.
 struct Batch {
     headers: Vec<EntryHeader>,
@@ -328,10 +333,7 @@ impl CommitLog {
     /// Preallocates the next segment while this one can still hold everything in flight, so that a full disk
     /// is detected before an append needs the space.
     pub(super) fn prepare_next(&self, tail: &Segment, end: u64) {
-        let bytes = self.options.segment_bytes;
-        if tail.limit() - end < (bytes / 2).max(PREALLOCATE_AHEAD_BYTES.min(bytes))
-            || bytes <= PREALLOCATE_AHEAD_BYTES
-        {
+        if tail.limit() - end <= preallocated_bytes(self.options.segment_bytes) {
             self.maintenance.prepare(tail.limit());
         }
     }

@@ -53,6 +53,7 @@ mod truncated_commit;
 mod truncated_commit_tests;
 mod zero_fill;
 
+pub use append::preallocated_bytes;
 pub use damage::Damage;
 pub use effects::{EFFECT_OVERHEAD_BYTES, Effect, EffectList};
 pub use entry::{DraftEntry, PendingEntry, StoredEntry};

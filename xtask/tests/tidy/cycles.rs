@@ -38,6 +38,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
         "retry",
         "send",
         "session",
+        "space",
         "timer",
         "topics",
         "transaction",

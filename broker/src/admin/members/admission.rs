@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::archive::bucket::link::access_error;
 use crate::config::safety::SafetySettings;
-use crate::housekeeping::shortage::SHORT_PERCENT;
+use crate::config::thresholds::SHORT_PERCENT;
 use crate::housekeeping::{profiles, registration};
 use crate::node::services::profiles::Profile;
 use crate::node::{Node, standing};

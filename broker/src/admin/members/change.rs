@@ -105,8 +105,8 @@ async fn check_departure(node: &Node, change: &MemberChange) -> Result<Option<St
     } else if !is_replaced && !is_down && !partial.contains(&old) && 2 * partial.len() >= others.len().max(1)
     {
         "holds old messages that too few of the other nodes have"
-    } else if !is_replaced && shortage::would_force_deletion(node, &others).await {
-        "is needed for a majority with disk space; without it, the group would delete unexpired messages"
+    } else if !is_replaced && shortage::would_become_short(node, &others).await {
+        "is needed for a majority with disk space; without it, the group would delete consumed messages early, and may refuse sends"
     } else {
         return Ok(loss.filter(|_| is_down));
     };

@@ -11,7 +11,7 @@
 
 mod claim;
 pub mod link;
-pub(super) mod monitor;
+pub mod monitor;
 pub(super) mod objects;
-pub(super) mod offload;
+pub mod offload;
 pub(super) mod sweep;

@@ -11,7 +11,7 @@ use web::views::BucketState;
 
 use super::{objects, offload};
 use crate::housekeeping::disk::fullest_space;
-use crate::housekeeping::retention::unpinned_bound;
+use crate::housekeeping::retention_pins::unpinned_bound;
 use crate::node::Node;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -123,11 +123,8 @@ pub fn state(node: &Node) -> Option<BucketState> {
 fn due_segment_bytes(node: &Node) -> u64 {
     let due_end = offload::due_end(node);
     // While there is room, pending messages keep their segments on purpose.
-    let end = if offload::is_urgent(node) {
-        due_end
-    } else {
-        unpinned_bound(node, due_end).map_or(due_end, |(end, _)| end)
-    };
+    let end =
+        if offload::is_urgent(node) { due_end } else { unpinned_bound(node, due_end).unwrap_or(due_end) };
     end.0.saturating_sub(node.group.log_start().0)
 }
 

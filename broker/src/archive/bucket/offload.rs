@@ -2,13 +2,13 @@
 
 use store::{CommitlogOffset, SegmentInfo};
 
-use crate::housekeeping::retention::SEGMENTS_MIN;
-use crate::housekeeping::shortage::{WARNING_PERCENT, seems_above};
+use crate::config::thresholds::{OFFLOAD_PERCENT, SEGMENTS_MIN};
+use crate::housekeeping::shortage::seems_above;
 use crate::node::Node;
 
 /// Whether the disks are so full that segments are due at any age.
 pub fn is_urgent(node: &Node) -> bool {
-    let percent = node.live().storage.disk_used_percent_max.min(WARNING_PERCENT);
+    let percent = node.live().storage.disk_used_percent_max.min(OFFLOAD_PERCENT);
     seems_above(node, percent)
 }
 

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use store::CommitlogOffset;
 use store::archive::PartId;
 use tokio::sync::oneshot;
 
@@ -20,23 +19,8 @@ pub struct Archiver {
     replacing_until_ms: AtomicU64,
     /// Whether this process has caught up, and has since tried to fetch every part that it lacked.
     pub has_fetched: AtomicBool,
-    /// It lasts for one term.
-    pub leader: Mutex<LeaderStatus>,
-}
-
-#[derive(Default)]
-pub struct LeaderStatus {
-    /// The segments below this offset have expired, for this reason and by this log retention, and wait to be archived.
-    pub expired_below: Option<(CommitlogOffset, String, u64)>,
-    /// An operator wants expired messages deleted now.
-    pub is_expiry_requested: bool,
-    pub abandon_request: Option<AbandonRequest>,
-    /// Why the last change did not commit.
-    pub stalled: Option<String>,
-    /// Why retention has been failing for a while.
-    pub failure: Option<String>,
-    /// The unread messages that a shortage of space would delete next.
-    pub warnings: Vec<String>,
+    /// It waits for the leader's loop.
+    pub abandon_request: Mutex<Option<AbandonRequest>>,
 }
 
 /// An operator's request to give up a damaged object.

@@ -20,6 +20,7 @@ pub mod pull;
 pub mod queue_sizes;
 pub mod route_cache;
 pub mod send;
+pub mod space;
 pub mod subscriptions;
 pub mod takeover;
 pub mod term_claims;
@@ -161,6 +162,8 @@ pub struct Services {
     pub quota_buckets: Buckets,
     /// Each topic's share of the last free space.
     pub headroom: Headroom,
+    /// The leader's findings about disk space.
+    pub space: Mutex<space::SpaceStatus>,
     /// The state of the archive's tasks.
     pub archiver: Archiver,
     /// The offsets in light queues that this leader has assigned.

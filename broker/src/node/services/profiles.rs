@@ -1,7 +1,6 @@
 //! Profiles: the settings, disk and clocks that each voter reports. `housekeeping/profiles.rs` collects them.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use raft::NodeId;
 use serde::{Deserialize, Serialize};
@@ -9,6 +8,7 @@ use store::backup::DiskUsage;
 use web::health::Severity;
 
 use crate::config::safety::SafetySettings;
+use crate::config::thresholds;
 use crate::state::lock_clock::LastLock;
 
 /// How far the wall clocks of two members may differ. Timers, invisible times and retention depend on them.
@@ -38,9 +38,9 @@ pub struct Profile {
     /// How much of that is missing or damaged there.
     #[serde(default)]
     pub lacking_bytes: u64,
-    /// The log end at which its disk is nearly full, unless that is far away.
+    /// The size of the archive files that the group does not list yet, or any longer.
     #[serde(default)]
-    pub headroom_end: Option<u64>,
+    pub unlisted_bytes: u64,
     /// Whether it has been able to read the bucket for a while, and its uploads are not failing.
     #[serde(default)]
     pub can_use_bucket: bool,
@@ -80,6 +80,17 @@ impl Profile {
         self.queue_disk.as_ref().map(|disk| disk.used_percent(0, 0)).max(Some(log))
     }
 
+    /// Whether a disk would be short if the node held the archive, and the log from `log_start` on.
+    pub fn is_short_from(&self, log_start: u64, segment_bytes: u64) -> bool {
+        let (added, removed) = (self.log_min.saturating_add(self.lacking_bytes), log_start.min(self.log_end));
+        let log = self
+            .log_disk
+            .iter()
+            .map(|disk| disk.space(added.saturating_sub(removed), removed.saturating_sub(added)));
+        log.chain(self.queue_disk.iter().map(|disk| disk.space(0, 0)))
+            .any(|space| thresholds::is_short(space, segment_bytes))
+    }
+
     /// How full the disk would be if the node held the archive, and the log from `log_start` on.
     pub fn used_percent_from(&self, log_start: u64) -> Option<u64> {
         self.used_percent_with(self.log_end.saturating_sub(log_start).saturating_add(self.lacking_bytes))
@@ -93,6 +104,4 @@ pub struct Profiles {
     pub latest: BTreeMap<NodeId, Profile>,
     /// Set while this node is missing from their name servers; see `housekeeping/own_file.rs`.
     pub stray_reason: Option<String>,
-    /// When each voter last asked for a deletion because of its disk.
-    pub short_at: BTreeMap<NodeId, Duration>,
 }

@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
-use protocol::message::{batch, properties};
+use protocol::message::batch;
 use protocol::{ResponseCode as code, names};
 
 use crate::node::Node;
 use crate::node::services::send::buckets::{Bucket, Scope};
-use crate::node::services::send::headroom::Block;
 use crate::node::services::send::key_budget::{KeyPermit, surplus_keys};
 use crate::request::Rejection;
 use crate::send::SendPayload;
 use crate::stats::{ProducerCounters, ProducerId};
-use crate::{delay, transaction};
 
 /// The accounts of one admitted send. Dropping it refunds the charge, because a proposal may be built many times.
 pub struct Meter {
@@ -28,7 +26,7 @@ impl Meter {
     /// # Errors
     /// Returns `SYSTEM_BUSY`, RocketMQ's code for flow control, if a quota is used up or the key index is
     /// too far behind for the send's keys. Also fails if the topic is filling the last of the disks.
-    pub fn admit(node: &Node, send: &SendPayload, is_overdrawn: bool) -> Result<Self, Rejection> {
+    pub fn admit(node: &Node, send: &SendPayload) -> Result<Self, Rejection> {
         let topic = send.header.topic.as_str();
         let tables = node.group.tables();
         let user = send.user.as_deref().filter(|user| tables.user(user).is_some());
@@ -59,7 +57,7 @@ impl Meter {
             buckets.push(bucket);
         }
         let key_permit = admit_keys(node, send)
-            .and_then(|permit| check_headroom(node, send, is_overdrawn).map(|()| permit))
+            .and_then(|permit| check_headroom(node, send).map(|()| permit))
             .inspect_err(|_| producer.record_refused(send.estimated_bytes() as u64))?;
         Ok(Self { buckets, producer, charged: [0; 2], _key_permit: key_permit })
     }
@@ -75,20 +73,6 @@ impl Meter {
         self.buckets.clear();
         self.producer.record_stored(self.charged[0], self.charged[1]);
     }
-}
-
-/// Whether the send may pass although the disk is full.
-pub fn may_overdraw(node: &Node, send: &SendPayload) -> bool {
-    let (topic, bytes) = (&send.header.topic, send.estimated_bytes() as u64);
-    let exists = node.group.tables().topic(topic).is_some();
-    exists
-        && !node.group.is_out_of_space()
-        && node.services.headroom.may_overdraw(topic, bytes, node.monotonic())
-}
-
-/// Charges the send to the overdraft, if it still fits. There is no refund, so this comes after all other checks.
-pub fn overdraw(node: &Node, send: &SendPayload) -> bool {
-    node.services.headroom.overdraw(&send.header.topic, send.estimated_bytes() as u64, node.monotonic())
 }
 
 /// This comes before a batch is expanded, so that refusing it costs little.
@@ -110,26 +94,18 @@ fn admit_keys(node: &Node, send: &SendPayload) -> Result<Option<KeyPermit>, Reje
     permit.map(Some).ok_or_else(|| Rejection::new(code::SYSTEM_BUSY, remark))
 }
 
-fn check_headroom(node: &Node, send: &SendPayload, is_overdrawn: bool) -> Result<(), Rejection> {
-    const PROMISED: &str = "its retention.time keeps more than fits";
-    let (headroom, topic, text) = (&node.services.headroom, &send.header.topic, &send.header.properties);
-    let cause = match headroom.block_of(topic) {
-        Some(Block::All) => PROMISED,
-        Some(Block::Delayed) if delay::level(text) > 0 || properties::ask_for_time(text) => {
-            "no more delayed messages fit"
-        }
-        Some(Block::Delayed) if transaction::is_half(text, 0) => "no more half messages fit",
-        _ if is_overdrawn || !headroom.is_near() => return Ok(()),
-        _ => {
-            let is_promised = node.group.tables().retention(topic).is_promised();
-            let (bytes, appended) = (send.estimated_bytes() as u64, node.group.log.ends().appended.0);
-            if headroom.admit(topic, is_promised, bytes, appended, node.monotonic()) {
-                return Ok(());
-            }
-            if is_promised { PROMISED } else { "it grows faster than space is freed" }
-        }
-    };
-    Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, format!("the disk is full for topic {topic}: {cause}")))
+/// Clients send their own retries and dead letters. Those are exempt, or a backlog could never drain.
+fn check_headroom(node: &Node, send: &SendPayload) -> Result<(), Rejection> {
+    let (topic, bytes) = (&send.header.topic, send.estimated_bytes() as u64);
+    if topic.starts_with(names::RETRY_PREFIX)
+        || topic.starts_with(names::DLQ_PREFIX)
+        || node.services.headroom.admit(topic, bytes, node.group.log.ends().appended.0, || node.monotonic())
+    {
+        return Ok(());
+    }
+    let remark =
+        format!("the disk is full for topic {topic}: {}", node.services.space.lock().cause_for(topic));
+    Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark))
 }
 
 impl Drop for Meter {

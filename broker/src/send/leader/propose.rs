@@ -17,7 +17,7 @@ use crate::node::submit::SubmitError;
 use crate::request::Rejection;
 use crate::send::leader::check::{self, Destination};
 use crate::send::leader::dedup::{self, DedupCheck, Duplicate};
-use crate::send::leader::meter::{self, Meter};
+use crate::send::leader::meter::Meter;
 use crate::send::leader::unit::{self, PreparedSend};
 use crate::send::outcome::{SendAck, SendError};
 use crate::send::{SendPayload, out_of_order};
@@ -108,8 +108,7 @@ pub async fn wait_for_capacity(node: &Node, estimated_bytes: usize, deadline: Du
 
 impl ProposalBuilder {
     fn add(&mut self, node: &Node, term: u64, send: &SendPayload) -> Result<SendPlan, Rejection> {
-        let is_full = node.group.is_disk_full();
-        if is_full && !meter::may_overdraw(node, send) {
+        if node.group.is_disk_full() {
             return Err(disk_full(node));
         }
         let access_gap = node
@@ -135,13 +134,10 @@ impl ProposalBuilder {
         };
         let (unit_bytes, effect_count) = (self.units.len(), self.effects.len());
         let creates_topics = !new_topics.is_empty();
-        let prepared = Meter::admit(node, send, is_full).and_then(|mut meter| {
+        let prepared = Meter::admit(node, send).and_then(|mut meter| {
             self.add_create_effects(node, new_topics, new_groups.clone())?;
             let prepared = unit::prepare(node, send, &destination, &mut self.light, &mut self.units)?;
             self.check_size(node, prepared.bytes)?;
-            if is_full && !meter::overdraw(node, send) {
-                return Err(disk_full(node));
-            }
             meter.charge(prepared.count, prepared.bytes);
             Ok((prepared, meter))
         });
@@ -375,7 +371,10 @@ pub fn disk_full(node: &Node) -> Rejection {
         return Rejection::new(code::SERVICE_NOT_AVAILABLE, format!("service not available now: {cause}"));
     }
     let remark = "the disk is full: service not available now, maybe disk full, store path has no room left";
-    Rejection::new(code::SERVICE_NOT_AVAILABLE, remark)
+    Rejection::new(
+        code::SERVICE_NOT_AVAILABLE,
+        format!("{remark}{}", node.services.space.lock().cause_suffix()),
+    )
 }
 
 fn table_full(error: &dyn std::fmt::Display) -> Rejection {

@@ -29,7 +29,9 @@ const WAIT_LEVEL: i32 = 6;
 /// How late a message may be delivered.
 const LATE_MS_MAX: u64 = 5_000;
 const GROUP: &str = "G";
-/// The queue that waiting messages are delivered to. Queue 0 takes the load.
+/// The consumer group whose retries fill the disks.
+const FILLER: &str = "filler";
+/// The queue that waiting messages are delivered to. Queue 0 has the popped ones.
 const QUEUE: i32 = 1;
 const FILL_BYTES: usize = 4_000;
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
@@ -176,6 +178,10 @@ impl World {
 
     async fn send_until_rejected(&self, client: &Client, fill: Fill) {
         let leader = self.serving().await;
+        let topics = vec![TopicConfig::new(names::retry_topic(FILLER), 1, 6)];
+        self.submit(Change::PutTopics { topics, only_new: false, now_ms: 1 }).await;
+        self.submit(Change::PutGroups { groups: vec![GroupConfig::new(FILLER)], only_new: false, now_ms: 1 })
+            .await;
         let segments = if matches!(fill, Fill::SmallDisks | Fill::Followers) { 8 } else { 24 };
         let is_small = |id: u64| fill != Fill::Followers || id != leader.group.node_id();
         for (_, machine) in self.cluster.machines.iter().filter(|(id, _)| is_small(**id)) {
@@ -190,7 +196,9 @@ impl World {
                     .values()
                     .for_each(|machine| machine.disk.set_capacity(Some(machine.disk.used_bytes())));
             }
-            let send = message(&format!("fill.{count}"), "", 0, FILL_BYTES, WALL_MS);
+            // Retries get no share of the headroom, so they alone can fill the disks.
+            let send = message(&format!("fill.{count}"), "", 0, FILL_BYTES, WALL_MS)
+                .with("b", names::retry_topic(FILLER));
             let response = self.try_call(client, send).await;
             if response.code != ResponseCode::SUCCESS {
                 assert!(
@@ -201,16 +209,12 @@ impl World {
             }
             sleep(POLL_INTERVAL / 2).await;
         }
-        if fill == Fill::LastByte {
-            for queue_offset in 0.. {
-                let rows =
-                    vec![OffsetRow { group: GROUP.into(), topic: TOPIC.into(), queue_id: 0, queue_offset }];
-                if self.serving().await.group.submit(Change::StoreOffsets { rows, now_ms: 1 }).await.is_err()
-                {
-                    break;
-                }
-            }
-        }
+        let topic = names::retry_topic(FILLER);
+        let queue_offset = self.serving().await.group.queue_ends(&topic, 0).1;
+        let rows = vec![OffsetRow { group: FILLER.into(), topic, queue_id: 0, queue_offset }];
+        let commit = Change::StoreOffsets { rows, now_ms: 1 };
+        self.submit(commit.clone()).await;
+        while fill == Fill::LastByte && self.serving().await.group.submit(commit.clone()).await.is_ok() {}
     }
 
     /// Restarts every broker, so that only what is on disk says where the pinned messages are.
@@ -223,7 +227,7 @@ impl World {
         self.cluster.start_all().await;
     }
 
-    /// Reads new deliveries before retention deletes them.
+    /// Reads new deliveries.
     async fn collect(&mut self, expected: &Expected, delivered: &mut Delivered) {
         sleep(5 * POLL_INTERVAL).await;
         self.cluster.check_nodes().await;
@@ -232,10 +236,13 @@ impl World {
         for topic in topics {
             let queue_id = if topic == TOPIC { QUEUE as u32 } else { 0 };
             let Some(queue) = node.group.queues.get(topic, queue_id) else { continue };
-            for offset in queue.min().0..queue.max().0 {
+            assert_eq!(queue.min().0, 0, "unread messages of {topic} are lost");
+            for offset in 0..queue.max().0 {
                 delivered.entry((topic.clone(), offset)).or_insert_with(|| {
                     let unit = queue.unit(QueueOffset(offset)).unwrap().unwrap();
-                    let bytes = node.group.log.slice(unit.offset, unit.size).unwrap();
+                    let archived = node.group.archive.message_at(unit.offset).unwrap();
+                    let bytes =
+                        archived.unwrap_or_else(|| node.group.log.slice(unit.offset, unit.size).unwrap());
                     (clients::parse_unit(&bytes).unwrap().1, parse(&bytes).unwrap().store_timestamp_ms as u64)
                 });
             }

@@ -14,9 +14,9 @@ use rand::Rng;
 use serde_json::Value;
 use settings::Properties;
 use simulator::{SEGMENT_BYTES, Stop};
+use store::CheckpointKind;
 use store::backup::{Backup, BackupWriter, GroupInfo};
 use store::sim::SimDisk;
-use store::{CheckpointKind, CommitlogOffset};
 use tokio::time::{Instant, sleep};
 
 use super::ledger::Ledger;
@@ -129,7 +129,13 @@ async fn run_and_back_up() -> (Backup, Vec<Sample>) {
             }
             60 | 85 => {
                 let start = (node.group.applied_end().0 / SEGMENT_BYTES - 2) * SEGMENT_BYTES;
-                log_start::commit(&node, node.group.raft.view().term, CommitlogOffset(start)).await.unwrap();
+                log_start::commit_effect(
+                    &node,
+                    node.group.raft.view().term,
+                    &broker::testing::AdvanceLogStart { offset: start },
+                )
+                .await
+                .unwrap();
             }
             _ => {}
         }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::testing::{
-    Change, ChangeRequest, GroupConfig, Node, OffsetRow, TopicConfig, alarms, change_members, progress,
-    quorum_risk,
+    Change, ChangeRequest, ExpiredSegments, GroupConfig, Node, OffsetRow, TopicConfig, alarms,
+    change_members, progress, quorum_risk,
 };
 use protocol::command::admin::GetConsumeStats;
 use protocol::{Command, RequestCode, ResponseCode};
@@ -38,7 +38,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Starts the group and stores [`MESSAGES`] messages in queue 0.
+    /// Starts the group and stores [`MESSAGES`] messages in queue 0, which one group has consumed.
     async fn start() -> Self {
         simulator::init_logging();
         let mut cluster = Cluster::new(SEED, Brokers::default(), Ledger::default());
@@ -61,6 +61,9 @@ impl Fixture {
             assert!(fixture.send().await);
         }
         fixture.wait_until("all messages are applied", |node| ends(node).1 == MESSAGES).await;
+        let row =
+            OffsetRow { group: "fast".into(), topic: TOPIC.into(), queue_id: 0, queue_offset: MESSAGES };
+        fixture.submit(Change::StoreOffsets { rows: vec![row], now_ms: 1 }).await;
         fixture
     }
 
@@ -284,7 +287,7 @@ async fn one_short_disk_only_raises_an_alarm() {
     assert!(fixture.running().all(|node| node.group.log.ends().min.0 == 0));
     assert!(fixture.has_alarm(leader, "more than 85 % full"));
     let refusal = format!("{:?}", fixture.plan_removal(leader % 3 + 1).await);
-    assert!(refusal.contains("would delete unexpired messages"), "{refusal}");
+    assert!(refusal.contains("would delete consumed messages early"), "{refusal}");
     fixture.stop().await;
 }
 
@@ -297,7 +300,7 @@ async fn the_group_deletes_only_until_a_majority_has_room() {
     fixture.fill(tiny, 88);
     fixture.fill(small, 87);
     sleep(Duration::from_secs(120)).await;
-    assert_eq!(fixture.node(leader).group.log_start().0, SEGMENT_BYTES);
+    assert_eq!(fixture.node(leader).group.log_start().0, 2 * SEGMENT_BYTES, "the second leaves the headroom");
     fixture.stop().await;
 }
 
@@ -388,10 +391,14 @@ async fn deleted_unread_messages_are_reported_and_no_longer_count_as_lag() {
         Change::StoreOffsets { rows: vec![row], now_ms: 1 }
     };
     fixture.submit(store("slow", 2)).await;
-    fixture.submit(store("fast", MESSAGES)).await;
-    let [leader, small, other] = fixture.roles().await;
-    fixture.fill(small, 88);
-    fixture.fill(other, 88);
+    let [leader, ..] = fixture.roles().await;
+    // Simulated files have no times, so no segment would expire by itself.
+    let expired = ExpiredSegments {
+        end: CommitlogOffset(2 * SEGMENT_BYTES),
+        retention_ms: u64::MAX,
+        requested_at: None,
+    };
+    fixture.node(leader).services.space.lock().expired = Some(expired);
     let min = fixture.wait_for_common_start().await;
 
     let node = fixture.node(leader);

@@ -77,6 +77,7 @@ public final class RemotingProgram extends Program {
         if (command.text("group").endsWith("-broadcast")) {
             consumer.setMessageModel(MessageModel.BROADCASTING);
         }
+        consumer.setClientRebalance(!command.text("group").endsWith("-pop"));
         consumer.setNamesrvAddr(command.text("endpoints"));
         consumer.setMqClientApiTimeout(TIMEOUT_MS);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);

@@ -112,6 +112,10 @@ fn sections(usage: &Usage) -> Vec<Report> {
     );
     let sections = [
         (true, Report::Done(summary)),
+        (
+            !usage.shortage.is_empty(),
+            Report::Done(format!("The disks are short of space:\n{}", usage.shortage.join("\n"))),
+        ),
         (!usage.topics.is_empty(), topics(usage)),
         (!usage.producers.is_empty(), producers(usage)),
         (!usage.quotas.is_empty(), quotas(usage)),
@@ -126,6 +130,8 @@ fn topics(usage: &Usage) -> Report {
         ("bytes", "Size"),
         ("archivedBytes", "Archived"),
         ("messages", "Messages"),
+        ("unreadMessages", "Unread"),
+        ("unreadBy", "Unread by"),
         ("bytesPerSecond", "Sent/s"),
         ("oldest", "Oldest message"),
         ("retention", "Retention"),
@@ -136,6 +142,8 @@ fn topics(usage: &Usage) -> Report {
             json!(format!("{}{}", if topic.is_estimate { "about " } else { "" }, bytes(topic.bytes))),
             json!(bytes(topic.archived_bytes)),
             json!(topic.messages),
+            json!(topic.unread_messages),
+            json!(topic.unread_by.join(", ")),
             json!(bytes(topic.bytes_per_second as u64)),
             json!(topic.oldest_store_ms.map_or_else(|| "unknown".to_owned(), time::format)),
             json!(topic.retention),

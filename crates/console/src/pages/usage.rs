@@ -24,6 +24,11 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
             (lang.pick("Free on the leader", "主节点可用空间"), html! { (format::bytes(usage.available_bytes)) }),
             (lang.pick("Time until full", "预计写满时间"), full_in.unwrap_or_else(dash)),
         ]))
+        @if !usage.shortage.is_empty() {
+            (panel(lang.pick("The disks are short of space", "磁盘空间不足"), html! {
+                @for cause in &usage.shortage { p lang="en" { (cause) } }
+            }))
+        }
         (topics(cx, &usage))
         (producers(lang, &usage))
         (quotas(cx, &usage))
@@ -54,11 +59,24 @@ fn topics(cx: &Context, usage: &Usage) -> Markup {
             "Relative size",
             ">Archived",
             ">Messages",
+            ">Unread",
+            "Unread by",
             ">Sent/s",
             ">Oldest message",
             "Retention",
         ],
-        ["主题", ">大小", "相对大小", ">已归档", ">消息数", ">每秒发送", ">最早的消息", "保留策略"],
+        [
+            "主题",
+            ">大小",
+            "相对大小",
+            ">已归档",
+            ">消息数",
+            ">未消费",
+            "未消费的消费者组",
+            ">每秒发送",
+            ">最早的消息",
+            "保留策略",
+        ],
     );
     let rows = html! {
         @for topic in &usage.topics {
@@ -68,6 +86,8 @@ fn topics(cx: &Context, usage: &Usage) -> Markup {
                 td.gauge { (widgets::bar(Tone::Good, topic.bytes as f64, largest.bytes as f64)) }
                 td.num { (format::bytes(topic.archived_bytes)) }
                 td.num { (format::count(topic.messages)) }
+                td.num { (or_unknown(lang, topic.unread_messages.map(|count| html! { (format::count(count)) }))) }
+                td.name { @if topic.unread_by.is_empty() { (dash()) } @else { (user_text(&topic.unread_by.join(", "))) } }
                 td.num { (format::bytes(topic.bytes_per_second as u64)) }
                 td.num { (or_unknown(lang, topic.oldest_store_ms.map(|at_ms| cx.time(at_ms)))) }
                 td.name { @if topic.retention.is_empty() { (dash()) } @else { (user_text(&topic.retention)) } }

@@ -75,7 +75,7 @@ fn chinese(kind: AlarmKind) -> &'static str {
         AlarmKind::CertificateExpiry => "证书即将过期",
         AlarmKind::DiskShort => "磁盘空间即将耗尽",
         AlarmKind::Flood => "某个主题即将写满磁盘，其发送请求被拒绝",
-        AlarmKind::UnreadAtRisk => "尚未消费的消息即将被清理",
+        AlarmKind::UnreadAtRisk => "尚未处理的死信即将过期",
         AlarmKind::DeletedUnread => "过期清理删除了尚未消费的消息",
         AlarmKind::Retention => "旧日志段无法删除或归档",
         AlarmKind::LostEntries => "部分日志在所有节点上均已损坏",

@@ -44,6 +44,8 @@ json_body! {
         pub producers: Vec<ProducerUsage> => "producers",
         /// The quotas, those that have refused the most sends first.
         pub quotas: Vec<QuotaUsage> => "quotas",
+        /// While the disks are short, what holds their space and how to free it, largest first.
+        pub shortage: Vec<String> => "shortage",
         /// The topics that have messages, largest first.
         pub topics: Vec<TopicUsage> => "topics",
         /// Whether the limit has cut any list short.
@@ -68,6 +70,10 @@ json_body! {
         pub oldest_store_ms: Option<i64> => "oldestStoreMs",
         /// Its retention attributes as `key=value`, separated by commas.
         pub retention: String => "retention",
+        /// The consumer groups that have yet to read some of its messages, the furthest behind first.
+        pub unread_by: Vec<String> => "unreadBy",
+        /// The number of its messages that are not known to be consumed.
+        pub unread_messages: Option<u64> => "unreadMessages",
     }
 
     /// The messages that a topic's retention would delete now.

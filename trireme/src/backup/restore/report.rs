@@ -247,8 +247,8 @@ impl Report<'_> {
         warnings.extend(self.settings_warnings());
         if let Some(percent) = self.used_percent.filter(|percent| *percent > FORCED_DELETION_PERCENT) {
             warnings.push(format!(
-                "the disk will be about {percent} % full, and above {FORCED_DELETION_PERCENT} % the group deletes its \
-                 oldest messages; add space, or set cleanFileForciblyEnable=false before you start it"
+                "the disk will be about {percent} % full, and above {FORCED_DELETION_PERCENT} % the group may delete \
+                 consumed messages early; add space, or set cleanFileForciblyEnable=false before you start it"
             ));
         }
         warnings

@@ -5,6 +5,5 @@ pub mod headroom;
 pub mod in_flight;
 pub mod key_budget;
 pub mod lanes;
-pub mod overdraft;
 pub mod pending;
 pub mod sequencer;

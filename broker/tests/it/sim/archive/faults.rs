@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::testing::{is_copying_archive, log_start, quorum_risk, store_part};
+use broker::testing::{is_copying_archive, quorum_risk, store_part};
 use protocol::ResponseCode;
 use raft::MemberChange;
 use rand::Rng;
@@ -192,7 +192,7 @@ async fn consumers_skip_a_segment_that_was_given_up_and_keep_the_archive_before_
     let (queue, start) =
         (leader.group.queues.get(QUIET, 0).unwrap(), leader.group.log_start().plus(3 * SEGMENT_BYTES));
     let gap = queue.in_log_below(start).unwrap();
-    log_start::commit(leader, leader.group.serving_term().unwrap(), start).await.unwrap();
+    fixture.give_up_below(start.0).await;
     fixture.quiet.retain(|offset, _| !gap.contains(&(*offset as u64)));
     wait("the alarm", || {
         fixture.has_alarm(&format!("deleted {} messages of topic quiet", gap.end - gap.start))
@@ -221,6 +221,7 @@ async fn a_power_loss_under_async_flush_does_not_orphan_a_part() {
     let mut fixture = Fixture::start_with(1, properties).await;
     fixture.send_all(QUIET, 5).await;
     fixture.send_all(FLOOD, 45).await;
+    fixture.consume(FLOOD).await;
     sleep(Duration::from_secs(10)).await;
     for machine in fixture.cluster.machines.values() {
         machine.disk.set_capacity(Some(machine.disk.used_bytes() * 100 / 87));

@@ -1,16 +1,33 @@
-//! A flood costs only the topic that caused it.
+//! A flood costs only the topic that caused it, and a full disk never costs an unread message.
 
 use std::time::Duration;
 
 use broker::testing::{Change, OffsetRow, topic_sizes};
 use platform::{Disk, OpenMode};
-use protocol::ResponseCode;
-use simulator::{SEGMENT_BYTES, WALL_MS};
+use protocol::{Command, RequestCode, ResponseCode};
+use serde_json::json;
+use simulator::{SEGMENT_BYTES, Stop, WALL_MS};
 use tokio::time::sleep;
 
-use super::{FLOOD, Fixture, GROUP, LARGE_BYTES, QUIET, wait};
+use super::{DISK_SEGMENTS, FLOOD, Fixture, GROUP, LARGE_BYTES, QUIET, wait};
 use crate::sim::clients::message;
 use crate::support::create_topic;
+
+impl Fixture {
+    /// Sends until a refusal lasts, and returns its text.
+    async fn send_until_refused(&mut self, topic: &str) -> String {
+        for _ in 0..2_000 {
+            if self.send(topic, LARGE_BYTES).await.is_err() {
+                sleep(Duration::from_secs(5)).await;
+                if let Err(Some(refusal)) = self.send(topic, LARGE_BYTES).await {
+                    assert_eq!(refusal.code, ResponseCode::SERVICE_NOT_AVAILABLE);
+                    return refusal.remark.unwrap();
+                }
+            }
+        }
+        panic!("{topic} is never refused");
+    }
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_quiet_topic_loses_nothing_and_keeps_sending_even_if_it_fills_the_oldest_segments() {
@@ -28,18 +45,64 @@ async fn a_quiet_topic_loses_nothing_and_keeps_sending_even_if_it_fills_the_olde
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_alarm_names_the_topic_and_its_groups_before_anything_is_deleted() {
+async fn an_unread_flood_is_refused_with_advice_until_it_is_consumed_and_a_large_quiet_topic_is_not() {
     let mut fixture = Fixture::start(1).await;
-    let warning =
-        "topic flood loses its oldest messages, which these consumer groups have yet to read: readers";
-    fixture.send_all(FLOOD, 250).await;
-    while !fixture.has_alarm(warning) {
-        fixture.flood().await.unwrap();
-        sleep(Duration::from_secs(6)).await;
-        assert_eq!(fixture.leader().await.group.log_start().0, 0);
+    fixture.send_all(QUIET, 15 * DISK_SEGMENTS as usize * 38 / 100).await;
+    let advice = "topic flood holds messages that these consumer groups have yet to read: readers; add space, let them \
+                  catch up, or give the messages up with `trireme admin skipAccumulatedMessage -g readers -t flood`";
+    for _ in 0..3 {
+        let refusal = fixture.send_until_refused(FLOOD).await;
+        assert!(refusal.ends_with(advice), "{refusal}");
+        assert!(fixture.has_alarm(&format!("rejecting the sends of topic flood: {advice}")));
+        fixture.send(QUIET, 50).await.unwrap();
+        let leader = fixture.leader().await.group.node_id();
+        fixture.cluster.stop(leader, Stop::Kill).await;
+        fixture.cluster.start(leader).await;
+        fixture.settle().await;
     }
-    fixture.cluster.end_faults().await;
-    wait("the alarm clears", || fixture.alarms().is_empty()).await;
+    assert_eq!(fixture.leader().await.group.queue_ends(FLOOD, 0).0, 0);
+    fixture.consume(FLOOD).await;
+    fixture.settle().await;
+    for _ in 0..DISK_SEGMENTS {
+        fixture.send_all(FLOOD, 15).await;
+        fixture.consume(FLOOD).await;
+    }
+    fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_that_another_program_has_filled_costs_no_unread_message() {
+    let mut fixture = Fixture::start(1).await;
+    for machine in fixture.cluster.machines.values() {
+        machine.disk.set_capacity(Some(100 * SEGMENT_BYTES));
+        let other = machine.disk.open("/other".as_ref(), OpenMode::Create).unwrap();
+        other.allocate(86 * SEGMENT_BYTES - machine.disk.used_bytes()).unwrap();
+    }
+    fixture.send_until_refused(QUIET).await;
+    sleep(Duration::from_secs(60)).await;
+    assert!(fixture.quiet.len() > 60);
+    fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_group_that_exists_or_subscribes_holds_messages() {
+    let mut fixture = Fixture::start(1).await;
+    let rows = vec![OffsetRow { group: "deleted".into(), topic: FLOOD.into(), queue_id: 0, queue_offset: 0 }];
+    fixture.submit(Change::StoreOffsets { rows, now_ms: 1 }).await;
+    fixture.flood_until(3).await;
+    let subscription = json!({"topic": FLOOD, "subString": "*", "expressionType": "TAG"});
+    let consumer = json!({"groupName": "everyone", "messageModel": "BROADCASTING", "subscriptionDataSet": [subscription]});
+    let heartbeat = json!({"clientID": "c", "consumerDataSet": [consumer]}).to_string();
+    assert_eq!(fixture.call(Command::request(RequestCode::HEART_BEAT).with_body(heartbeat)).await.code, 0);
+    let min = fixture.leader().await.group.queue_ends(FLOOD, 0).0;
+    for _ in 0..8 {
+        drop(fixture.flood().await);
+    }
+    let refusal = fixture.send_until_refused(FLOOD).await;
+    assert!(refusal.contains("yet to read: everyone") && refusal.contains("+retention.bytes="), "{refusal}");
+    assert!(fixture.leader().await.group.queue_ends(FLOOD, 0).0 <= min + 15);
     fixture.stop().await;
 }
 
@@ -54,11 +117,11 @@ async fn a_promised_topic_is_refused_rather_than_cut_until_its_retention_is_shor
     }
     let refusal = fixture.send(FLOOD, LARGE_BYTES).await.unwrap_err().unwrap();
     assert!(
-        refusal.remark.as_ref().unwrap().contains("its retention.time keeps more than fits"),
+        refusal.remark.as_ref().unwrap().contains("messages that its retention.time keeps"),
         "{refusal:?}"
     );
-    assert!(fixture.has_alarm("topic flood is filling"));
-    fixture.send_all(QUIET, 12).await;
+    assert!(fixture.has_alarm("rejecting the sends of topic flood"));
+    fixture.send_all(QUIET, 6).await;
     assert_eq!(fixture.leader().await.group.queue_ends(FLOOD, 0).0, 0);
 
     fixture.configure(FLOOD, &[("retention.time", "1s")]).await;
@@ -69,20 +132,19 @@ async fn a_promised_topic_is_refused_rather_than_cut_until_its_retention_is_shor
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_archived_topic_that_starts_to_flood_loses_its_oldest_messages_first() {
-    let mut fixture = Fixture::with_archive(1).await;
-    let archived = |fixture: &Fixture| fixture.node(1).group.tables().archive().has_topic(QUIET);
-    for count in 0.. {
-        drop(fixture.send(QUIET, LARGE_BYTES).await);
-        if !archived(&fixture) {
-            break;
-        }
-        assert!(count < 5_000, "{:?}", fixture.alarms());
+async fn a_topic_loses_its_consumed_messages_in_the_archive_first() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.send_all(QUIET, 150).await;
+    fixture.flood_until(12).await;
+    fixture.consume(QUIET).await;
+    while fixture.leader().await.group.queue_ends(QUIET, 0).0 == 0 {
+        fixture.flood().await.unwrap();
     }
     fixture.settle().await;
     let min = fixture.leader().await.group.queue_ends(QUIET, 0).0;
+    assert!(min < 75, "{min} messages were deleted to free a segment");
     assert_eq!(super::queue_offsets(&fixture.pull_at(1, min).await)[0], min);
-    assert!(fixture.has_alarm(&format!("deleted {min} messages of topic quiet")), "{:?}", fixture.alarms());
+    assert_eq!(fixture.alarms(), [""; 0]);
     fixture.stop().await;
 }
 
@@ -92,6 +154,7 @@ async fn the_group_frees_itself_in_whichever_order_another_program_takes_the_las
         let mut fixture = Fixture::start(1).await;
         fixture.send_all(QUIET, 40).await;
         fixture.send_all(FLOOD, 200).await;
+        fixture.consume(FLOOD).await;
         if first == 0 {
             fixture.submit(Change::DeleteTopic { topic: FLOOD.into(), now_ms: 1 }).await;
         }
@@ -114,9 +177,9 @@ async fn the_group_frees_itself_in_whichever_order_another_program_takes_the_las
     }
 }
 
-/// Floods with messages that have `properties` until they are refused. The quiet topic must keep sending for a minute more.
-async fn flood_with_pending(properties: &str, sys_flag: i32, refusal: &str) {
-    let mut fixture = Fixture::start(1).await;
+/// Floods with messages that have `properties` until they are refused. The quiet topic keeps sending for a minute more.
+async fn flood_with_pending(properties: &str, sys_flag: i32) {
+    let (mut fixture, refusal) = (Fixture::start(1).await, "topic flood holds delayed or half messages");
     let pending = |value: &str| {
         message(value, properties, 0, LARGE_BYTES, WALL_MS).with("b", FLOOD).with("f", sys_flag)
     };
@@ -133,23 +196,27 @@ async fn flood_with_pending(properties: &str, sys_flag: i32, refusal: &str) {
         fixture.send(QUIET, 50).await.unwrap();
     }
     assert!(is_refused);
+    let mut refused = 0;
     for _ in 0..30 {
         sleep(Duration::from_secs(2)).await;
-        fixture.send(QUIET, 50).await.unwrap();
-        assert!(!fixture.has_alarm("topic quiet"), "{:?}", fixture.alarms());
+        fixture.consume(FLOOD).await;
+        // Deliveries are larger than their originals, and take the last segment of the headroom until they are done.
+        refused += u32::from(fixture.send(QUIET, 50).await.is_err());
     }
+    assert!(refused <= 5, "{refused} of 30 quiet sends were refused");
+    fixture.send(QUIET, 50).await.unwrap();
     fixture.assert_quiet_is_whole().await;
     fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_flood_of_timer_messages_spares_the_quiet_topic_until_they_are_delivered() {
-    flood_with_pending("TIMER_DELAY_SEC\u{1}60\u{2}", 0, "no more delayed messages fit").await;
+    flood_with_pending("TIMER_DELAY_SEC\u{1}60\u{2}", 0).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_flood_of_half_messages_spares_the_quiet_topic() {
-    flood_with_pending("TRAN_MSG\u{1}true\u{2}PGROUP\u{1}p\u{2}", 4, "no more half messages fit").await;
+    flood_with_pending("TRAN_MSG\u{1}true\u{2}PGROUP\u{1}p\u{2}", 4).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -176,30 +243,36 @@ async fn expiry_frees_the_disks_without_forced_deletion() {
     let properties = [("cleanFileForciblyEnable".to_owned(), "false".to_owned())].into();
     fixture.submit(Change::SetProperties { properties, now_ms: 1 }).await;
     fixture.send_all(QUIET, 20).await;
-    while fixture.flood().await.is_ok() {}
+    fixture.send_until_refused(FLOOD).await;
+    fixture.consume(FLOOD).await;
     fixture.settle().await;
-    assert_eq!(fixture.leader().await.group.log_start().0, 0);
+    assert!(fixture.send_until_refused(FLOOD).await.contains("-k cleanFileForciblyEnable -v true"));
+    assert_eq!(fixture.leader().await.group.queue_ends(FLOOD, 0).0, 0);
     fixture.configure(FLOOD, &[("retention.time", "1s")]).await;
-    wait("all disks have room", || fixture.nodes().all(|node| !node.group.is_disk_full())).await;
+    fixture.settle().await;
+    fixture.send_all(FLOOD, 15).await;
     fixture.assert_quiet_is_whole().await;
     fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_alarm_also_names_a_topic_that_nobody_consumes() {
+async fn a_topic_that_nobody_consumes_is_unread_until_it_gets_a_size() {
     let mut fixture = Fixture::start(1).await;
     fixture.configure("unread", &[]).await;
-    fixture.send_all("unread", 250).await;
-    while !fixture.has_alarm("topic unread loses its oldest messages, which no consumer group") {
-        fixture.send_all("unread", 15).await;
-        sleep(Duration::from_secs(6)).await;
-        assert_eq!(fixture.leader().await.group.log_start().0, 0);
-    }
+    let refusal = fixture.send_until_refused("unread").await;
+    assert!(
+        refusal.ends_with("`trireme admin updateTopic -c C -t unread -a +retention.bytes=SIZE`"),
+        "{refusal}"
+    );
+    assert_eq!(fixture.leader().await.group.queue_ends("unread", 0).0, 0);
+    fixture.configure("unread", &[("retention.bytes", "200K")]).await;
+    fixture.settle().await;
+    fixture.send_all("unread", 15).await;
     fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_archive_without_room_gives_up_a_large_topic_after_a_warning_but_never_a_small_one() {
+async fn an_archive_without_room_gives_up_nothing_until_it_is_consumed() {
     let mut fixture = Fixture::start(1).await;
     fixture.configure("large", &[]).await;
     for (topic, count) in [(QUIET, 2), ("large", 30), (FLOOD, 200)] {
@@ -210,10 +283,11 @@ async fn an_archive_without_room_gives_up_a_large_topic_after_a_warning_but_neve
         machine.disk.remove_file(&fixture.node(*id).group.archive.dir().path().join("spare")).unwrap();
         machine.disk.set_capacity(Some(machine.disk.used_bytes() + SEGMENT_BYTES / 2));
     }
-    wait("the warning", || fixture.has_alarm("topic large loses")).await;
-    sleep(Duration::from_secs(20)).await;
-    assert_eq!(fixture.leader().await.group.log_start().0, 0);
-    wait("the cut", || fixture.nodes().all(|node| node.group.queue_ends("large", 0).0 > 0)).await;
+    fixture.consume(FLOOD).await;
+    wait("the alarm", || fixture.has_alarm("too few disks have room for the next archive file")).await;
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(fixture.leader().await.group.queue_ends("large", 0).0, 0);
+    fixture.consume("large").await;
     wait("all disks have room", || fixture.nodes().all(|node| !node.group.is_disk_full())).await;
     fixture.assert_quiet_is_whole().await;
     fixture.stop().await;
@@ -262,7 +336,7 @@ async fn a_few_timer_messages_are_not_blamed_for_a_disk_that_something_else_has_
     let fixture = Fixture::start(1).await;
     for machine in fixture.cluster.machines.values() {
         let other = machine.disk.open("/other".as_ref(), OpenMode::Create).unwrap();
-        other.allocate(super::DISK_SEGMENTS * SEGMENT_BYTES * 87 / 100 - machine.disk.used_bytes()).unwrap();
+        other.allocate(DISK_SEGMENTS * SEGMENT_BYTES * 87 / 100 - machine.disk.used_bytes()).unwrap();
     }
     let timer = message("t", "TIMER_DELAY_SEC\u{1}3600\u{2}", 0, LARGE_BYTES, WALL_MS).with("b", QUIET);
     for _ in 0..10 {
@@ -289,5 +363,22 @@ async fn a_retention_can_be_shortened_after_consumers_have_used_the_last_space()
     wait("space is freed", || fixture.nodes().all(|node| !node.group.is_disk_full())).await;
     sleep(Duration::from_secs(15)).await;
     fixture.send_all(FLOOD, 1).await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_letters_raise_an_alarm_before_and_after_they_expire() {
+    let (mut fixture, letters) = (Fixture::start(1).await, "%DLQ%readers");
+    fixture.configure(letters, &[]).await;
+    assert_eq!(fixture.leader().await.group.tables().retention(letters).age_ms(1), 30 * 86_400_000);
+    fixture.configure(letters, &[("retention.time", "100s")]).await;
+    fixture.send_all(letters, 2).await;
+    sleep(Duration::from_secs(70)).await;
+    assert_eq!(fixture.alarms(), [""; 0]);
+    wait("the warning", || fixture.has_alarm("dead letters of consumer group readers will soon expire"))
+        .await;
+    assert_eq!(fixture.leader().await.group.queue_ends(letters, 0), (0, 2));
+    wait("the report", || fixture.has_alarm("deleted 2 messages of topic %DLQ%readers")).await;
+    wait("the warning ends", || !fixture.has_alarm("will soon expire")).await;
     fixture.stop().await;
 }

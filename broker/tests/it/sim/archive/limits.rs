@@ -175,8 +175,9 @@ async fn a_message_that_is_popped_while_its_segment_is_archived_returns() {
     fixture.send_all(FLOOD, 80).await;
     fixture.storage().fault = Fault::Slow(Duration::from_secs(1));
     // Simulated files have no times, so no segment would expire by itself.
-    let expired = (store::CommitlogOffset(simulator::SEGMENT_BYTES), "it has expired".to_owned(), u64::MAX);
-    fixture.leader().await.services.archiver.leader.lock().expired_below = Some(expired);
+    let end = store::CommitlogOffset(simulator::SEGMENT_BYTES);
+    let expired = broker::testing::ExpiredSegments { end, retention_ms: u64::MAX, requested_at: None };
+    fixture.leader().await.services.space.lock().expired = Some(expired);
     wait("an upload", || fixture.storage().started_puts > 0).await;
     assert_eq!(queue_offsets(&fixture.call(pop_first(30_000)).await), [0]);
     fixture.storage().fault = Fault::None;

@@ -66,6 +66,12 @@ impl Lite {
             && self.owed.insert(number)
     }
 
+    /// The archive can hardly compress it.
+    async fn send_large(&mut self, name: &str) -> bool {
+        let padding: String = (0..8_000).map(|_| self.fixture.cluster.rng.random_range('!'..='~')).collect();
+        self.send_with(name, &format!("padding\u{1}{padding}\u{2}")).await
+    }
+
     async fn send(&mut self, name: &str) -> bool {
         self.send_with(name, "").await
     }
@@ -282,24 +288,18 @@ async fn an_unreadable_bucket_delays_only_the_lite_topics_in_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_frees_itself_and_its_names_and_reports_the_unread_ones() {
+async fn a_full_disk_frees_the_consumed_names() {
     let mut lite = Lite::new(Fixture::start(1).await, &[], WILDCARD).await;
     lite.fixture.set("maxLmqConsumeQueueNum=250").await.unwrap();
     let deadline = Instant::now() + 5 * RECOVERY_TIMEOUT;
-    let padding = format!("padding\u{1}{}\u{2}", "x".repeat(8_000));
-    while lite.owed.len() < 320 {
-        let is_stored = lite.send_with(&lite.last_number.to_string(), &padding).await;
+    while lite.delivered.len() < 320 {
+        let is_stored = lite.send_large(&lite.last_number.to_string()).await;
         sleep(Duration::from_millis(if is_stored { 10 } else { 500 })).await;
-        assert!(
-            Instant::now() < deadline,
-            "stuck after {} sends: {:?}",
-            lite.owed.len(),
-            lite.fixture.alarms()
-        );
+        lite.consume().await;
+        assert!(Instant::now() < deadline, "stuck at {}: {:?}", lite.last_number, lite.fixture.alarms());
     }
-    wait("the alarm", || lite.fixture.has_alarm("that consumer group lite had not read")).await;
-    lite.owed = lite.owed.split_off(&lite.last_number);
     lite.drain(0, RECOVERY_TIMEOUT).await;
+    assert!(!lite.fixture.has_alarm("had not read"));
     lite.finish().await;
 }
 
@@ -389,14 +389,20 @@ async fn a_repeated_dead_letter_is_stored_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_alarm_names_a_lite_group_before_anything_is_deleted() {
+async fn a_lite_topic_loses_only_the_messages_that_its_group_has_acknowledged() {
     let mut lite = Lite::new(Fixture::start(1).await, &[], WILDCARD).await;
-    let padding = format!("padding\u{1}{}\u{2}", "x".repeat(8_000));
-    while !lite.fixture.has_alarm("these consumer groups have yet to read: lite") {
-        lite.send_with("a", &padding).await;
-        sleep(Duration::from_millis(if lite.last_number < 120 { 10 } else { 1_000 })).await;
-        assert!(lite.last_number < 400 && lite.fixture.leader().await.group.log_start().0 == 0);
+    for round in 0..3 {
+        for _ in 0..400 {
+            lite.send_large("a").await;
+            sleep(Duration::from_millis(50)).await;
+        }
+        wait("the alarm", || lite.fixture.has_alarm("these consumer groups have yet to read: lite")).await;
+        let min = lite.fixture.leader().await.group.queue_ends(LITE, 0).0;
+        assert_eq!(min, lite.delivered.get("a").map_or(0, Vec::len) as i64, "round {round}");
+        lite.drain(lite.owed.len() - 10, PROMPTLY).await;
+        sleep(Duration::from_secs(10)).await;
     }
+    lite.drain(0, RECOVERY_TIMEOUT).await;
     lite.finish().await;
 }
 

@@ -1,4 +1,4 @@
-//! Retention by topic: a group with small disks, a flooded topic, and a quiet one that must lose nothing.
+//! Disk space and retention by topic: a group with small disks, a flooded topic, and a quiet one that must lose nothing.
 
 mod bucket;
 mod faults;
@@ -11,9 +11,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::testing::{Change, GroupConfig, Node, OffsetRow, TopicConfig, alarms};
+use broker::testing::{
+    AdvanceLogStart, Change, GroupConfig, Node, OffsetRow, TopicConfig, alarms, log_start,
+};
 use protocol::message::{parse, walk};
-use protocol::{Command, ResponseCode};
+use protocol::{Command, RequestCode, ResponseCode};
 use rand::RngCore;
 use remoting::{Client, ClientConfig};
 use simulator::{Ledger, SEGMENT_BYTES, WALL_MS};
@@ -39,6 +41,8 @@ struct Fixture {
     quiet: BTreeMap<i64, Vec<u8>>,
     /// Whether each send also goes to light queues.
     has_light_queues: bool,
+    /// Whether the test itself destroys unread messages of the flood.
+    may_lose_flood: bool,
 }
 
 impl Fixture {
@@ -52,7 +56,8 @@ impl Fixture {
         let mut cluster = Cluster::new(seed, Brokers { properties, ..Brokers::default() }, Ledger::default());
         let client = Client::new(client_platform(&cluster, 0), ClientConfig::default(), None);
         cluster.start_all().await;
-        let fixture = Self { cluster, client, quiet: BTreeMap::new(), has_light_queues: false };
+        let fixture =
+            Self { cluster, client, quiet: BTreeMap::new(), has_light_queues: false, may_lose_flood: false };
         fixture.limit_disks();
         wait("all nodes serve", || fixture.nodes().all(|node| node.group.is_caught_up())).await;
         fixture
@@ -77,6 +82,17 @@ impl Fixture {
     }
 
     async fn stop(mut self) {
+        // No simulated segment expires, so only a topic's own retention may delete what is unread.
+        for node in self.nodes().filter(|node| node.group.is_full_copy() && !self.may_lose_flood) {
+            let consumed =
+                self.nodes().filter_map(|node| node.group.tables().consumer_offset(GROUP, FLOOD, 0)).max();
+            let min = node.group.queue_ends(FLOOD, 0).0;
+            let has_retention = node.group.tables().retention(FLOOD).has_limit();
+            assert!(
+                has_retention || consumed.is_none_or(|consumed| min <= consumed),
+                "lost {consumed:?}..{min}"
+            );
+        }
         assert_eq!(self.cluster.finish().await.violations, [""; 0]);
     }
 
@@ -145,13 +161,28 @@ impl Fixture {
         }
     }
 
-    /// Floods a segment's worth, and returns the result of one send to the quiet topic.
+    /// Commits the group's offset at the end of a topic and of its light queues, if the leader can.
+    async fn consume(&self, topic: &str) {
+        let Some(leader) = self.current_leader() else { return };
+        let light = (0..20).map(|number| number.to_string()).chain([String::new()]);
+        let light = light.map(|suffix| format!("%LMQ%{topic}{suffix}"));
+        let light =
+            light.filter_map(|name| Some((leader.group.tables().light_span(&name)?.end as i64, name)));
+        for (offset, name) in light.chain([(leader.group.queue_ends(topic, 0).1, topic.to_owned())]) {
+            let commit = Command::request(RequestCode::UPDATE_CONSUMER_OFFSET).with("consumerGroup", GROUP);
+            let commit = commit.with("topic", name).with("queueId", 0).with("commitOffset", offset);
+            drop(self.client.call(&addr(leader.group.node_id()), commit, CALL_TIMEOUT).await);
+        }
+    }
+
+    /// Floods a segment's worth, which is consumed, and returns the result of one send to the quiet topic.
     async fn flood(&mut self) -> Result<(), Option<Command>> {
         for _ in 0..15 {
             if self.send(FLOOD, LARGE_BYTES).await == Err(None) {
                 break;
             }
         }
+        self.consume(FLOOD).await;
         self.send(QUIET, 50).await
     }
 
@@ -175,6 +206,14 @@ impl Fixture {
                 && files.iter().eq(table.parts().iter().filter(|id| !table.is_object(id)))
         };
         wait("all nodes have the archive", || self.nodes().all(is_settled)).await;
+    }
+
+    /// Deletes every message below a commitlog offset, as the loss of those segments would.
+    async fn give_up_below(&mut self, offset: u64) {
+        self.may_lose_flood = true;
+        let leader = self.leader().await;
+        let term = leader.group.serving_term().unwrap();
+        log_start::commit_effect(leader, term, &AdvanceLogStart { offset }).await.unwrap();
     }
 
     fn alarms(&self) -> Vec<String> {

@@ -1,0 +1,177 @@
+//! How far each queue has been consumed, and by whom not. Everything here may block on the disk.
+//!
+//! A message is consumed once every consumer group of its topic has committed an offset beyond it. A topic's groups are
+//! those that exist and have an offset in it, and those that subscribe to it now. Whatever is unknown is unread.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
+use std::time::Duration;
+
+use protocol::command::heartbeat::MessageModel;
+use protocol::names;
+use store::{CommitlogOffset, ConsumeQueue};
+
+use crate::clients::view;
+use crate::light::search::Search;
+use crate::node::Node;
+use crate::node::services::light::Target;
+use crate::state::Tables;
+use crate::state::light_queues::Span;
+
+/// The time for finding the first unread messages of light queues and lite topics.
+const SEARCH_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The consumer group that holds a topic's unread messages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holder {
+    pub group: String,
+    /// Whether `skipAccumulatedMessage` releases them. It does not reach broadcasting consumers or lite topics.
+    pub can_skip: bool,
+}
+
+/// The progress of one topic's consumers.
+#[derive(Debug, Default)]
+pub struct Progress {
+    /// The unread offsets of each queue that has messages.
+    pub unread: BTreeMap<u32, Range<u64>>,
+    /// The furthest behind comes first.
+    pub holders: Vec<Holder>,
+}
+
+impl Progress {
+    pub fn unread_messages(&self) -> u64 {
+        self.unread.values().map(|offsets| offsets.end - offsets.start).sum()
+    }
+}
+
+/// A view of the consumers at one moment.
+pub struct Consumers<'a> {
+    node: &'a Node,
+    tables: Tables,
+    deadline: Duration,
+    /// By parent topic, where the first unread message of its light queues is stored.
+    light_bounds: std::cell::OnceCell<BTreeMap<String, CommitlogOffset>>,
+}
+
+impl<'a> Consumers<'a> {
+    pub fn new(node: &'a Node) -> Self {
+        let (tables, deadline) = (node.group.tables().clone(), node.monotonic() + SEARCH_TIMEOUT);
+        Self { node, tables, deadline, light_bounds: std::cell::OnceCell::new() }
+    }
+
+    pub fn progress(&self, topic: &str) -> Progress {
+        let (groups, light) = (self.groups(topic), self.light_bound(topic));
+        let has_readers = !groups.is_empty() || light.is_some() || is_disposable(topic);
+        let is_known = has_readers && view::is_complete(self.node);
+        let (mut unread, mut lags) = (BTreeMap::new(), vec![0; groups.len()]);
+        for queue in self.node.group.queues_of(topic) {
+            let (min, max) = (queue.min().0, queue.max().0);
+            let mut first = match light {
+                _ if !is_known => min,
+                Some(bound) => queue.first_stored_from(bound, store::QueueOffset(max)).map_or(min, |at| at.0),
+                None => max,
+            };
+            for (holder, lag) in groups.iter().zip(&mut lags) {
+                let position = self.position(holder, &queue).max(min).min(max);
+                (first, *lag) = (first.min(position), *lag + max - position);
+            }
+            unread.extend((min < max).then_some((queue.queue_id(), first..max)));
+        }
+        let mut holders: Vec<_> = lags.into_iter().zip(groups).collect();
+        let lite_groups = self.tables.lite().parent(topic).into_iter().flat_map(|parent| &parent.groups);
+        holders.extend(
+            lite_groups.map(|(name, group)| (group.lag, Holder { group: name.clone(), can_skip: false })),
+        );
+        holders.retain(|(lag, _)| *lag > 0);
+        holders.sort_by_key(|(lag, _)| std::cmp::Reverse(*lag));
+        Progress { unread, holders: holders.into_iter().map(|(_, holder)| holder).collect() }
+    }
+
+    /// The groups that read the topic's own queues. Tools only look at messages, so theirs do not count.
+    fn groups(&self, topic: &str) -> Vec<Holder> {
+        let clients = self.node.clients();
+        let stored = self.tables.groups_consuming(topic).filter(|group| self.tables.group(group).is_some());
+        let names: BTreeSet<_> = stored.chain(clients.consumers.subscribed_to(topic)).collect();
+        let counts = |group: &&str| {
+            !names::SYSTEM_GROUPS.contains(group)
+                && !group.starts_with(names::LMQ_PREFIX)
+                && self.tables.lite().group(topic, group).is_none()
+        };
+        let holder = |group: &str| Holder {
+            group: group.to_owned(),
+            can_skip: clients.consumers.message_model(group) != Some(MessageModel::Broadcasting),
+        };
+        names.into_iter().filter(counts).map(holder).collect()
+    }
+
+    /// Where the group will continue. A leased message below that is relocated before its queue is cut.
+    fn position(&self, holder: &Holder, queue: &ConsumeQueue) -> u64 {
+        let (group, topic, queue_id) = (&holder.group, queue.topic(), queue.queue_id() as i32);
+        let offset = self
+            .tables
+            .pending_reset(group, topic, queue_id)
+            .or_else(|| self.tables.consumer_offset(group, topic, queue_id));
+        offset.filter(|_| holder.can_skip).and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0)
+    }
+
+    /// Where the first unread message of the topic's lite topics or light queues is stored, if it has any.
+    fn light_bound(&self, topic: &str) -> Option<CommitlogOffset> {
+        let light = self.light_bounds.get_or_init(|| self.find_light_bounds()).get(topic).copied();
+        let lite = self.tables.lite().parent(topic).map(|parent| {
+            let mut bound = self.node.group.applied_end();
+            for (name, head) in parent.heads.iter() {
+                let readers = parent.groups.values().filter(|group| {
+                    group.backfill_from.is_some()
+                        || group.lag_in(*name) > 0
+                        || parent.cursors.contains_key(&(*name, group.id))
+                });
+                let next = readers.filter_map(|group| Some(parent.position(group, *name)?.1)).min();
+                let search = |target| Search::of_lite_topic(self.node, topic, *name, *head, target);
+                bound = self.lower(bound, head.span, next, search);
+            }
+            bound
+        });
+        light.into_iter().chain(lite).min()
+    }
+
+    fn find_light_bounds(&self) -> BTreeMap<String, CommitlogOffset> {
+        let (light, mut cursors, mut bounds) = (self.tables.light_queues(), HashMap::new(), BTreeMap::new());
+        for ((_, name), offset) in light.cursors.iter() {
+            cursors.entry(*name).and_modify(|next: &mut u64| *next = (*next).min(*offset)).or_insert(*offset);
+        }
+        let end = self.node.group.applied_end();
+        for (name, head) in light.heads.iter() {
+            for parent in light.parents_of(head) {
+                let search =
+                    |target| Search::within(self.node, *name, head.span, light.parents_of(head), target);
+                let bound = bounds.entry(parent).or_insert(end);
+                *bound = self.lower(*bound, head.span, cursors.get(name).copied(), search);
+            }
+        }
+        bounds
+    }
+
+    /// Lowers `bound` to the message at the offset `next` of a light queue, or else to the queue's first.
+    fn lower(
+        &self,
+        bound: CommitlogOffset,
+        span: Span,
+        next: Option<u64>,
+        search: impl FnOnce(Target) -> Search,
+    ) -> CommitlogOffset {
+        if span.first >= bound || next >= Some(span.end) {
+            return bound;
+        }
+        let find = |next| {
+            let (_, stored) = search(Target::QueueOffset(next)).find(self.node, self.deadline).ok()??;
+            Some(CommitlogOffset(protocol::message::parse(&stored).ok()?.physical_offset as u64))
+        };
+        next.filter(|next| *next > span.start).and_then(find).unwrap_or(span.first).min(bound)
+    }
+}
+
+/// Whether the topic's messages are records of something that has happened, which nobody need read.
+fn is_disposable(topic: &str) -> bool {
+    [names::TRACE_TOPIC, names::OFFSET_MOVED_EVENT, names::OP_HALF_TOPIC].contains(&topic)
+        || topic.ends_with(names::REPLY_TOPIC_SUFFIX)
+}

@@ -1,0 +1,1 @@
+"""Disk space, as stock clients see it."""

@@ -1,0 +1,114 @@
+"""A group on small disks, with default settings apart from the size of its segments."""
+
+import json
+import shlex
+
+import pytest
+from bucket.steps import BODY_BYTES, DISK_BYTES, QUEUES, SETTINGS, TIMEOUT_S, TOPIC, body_of, limit_disks
+from harness.clients import Connection, PushConsumer, SimpleConsumer, Subscription
+from harness.program import Program
+from harness.sdks import jvm
+from migration.raw import COMMIT, call, send
+from runner.installs import MAVEN, locked
+from suite.remoting import Refused
+from suite.waiting import wait_for
+
+GROUPS = ["push", "push-pop", "grpc"]
+DISK_MESSAGES = DISK_BYTES // BODY_BYTES
+# How far the slowest consumer may be behind, and still count as keeping up.
+LAG_MAX = DISK_MESSAGES // 4
+
+
+@pytest.fixture
+def cluster(new_cluster):
+    with new_cluster("space") as cluster:
+        limit_disks(cluster)
+        cluster.start(SETTINGS)
+        cluster.change("updateTopic", "-t", TOPIC, "-r", str(QUEUES), "-w", str(QUEUES))
+        for group in GROUPS:
+            cluster.change("updateSubGroup", "-g", group)
+            for queue in range(QUEUES):
+                call(cluster.leader().remoting, COMMIT, consumerGroup=group, topic=TOPIC, queueId=queue, commitOffset=0)
+        cluster.change("setConsumeMode", "-t", TOPIC, "-g", "push-pop", "-m", "POP")
+        yield cluster
+
+
+def consume(cluster, group):
+    sdk = jvm.SDKS[0] if group == "grpc" else jvm.REMOTING
+    with locked(MAVEN):
+        sdk.prepare()
+    program = Program(sdk, cluster.directory / group, TIMEOUT_S)
+    cluster.callback(program.kill)
+    arguments = (program, group, Connection(cluster.address if group == "grpc" else cluster.namesrv), Subscription(group, TOPIC))
+    return SimpleConsumer(*arguments).run() if group == "grpc" else PushConsumer(*arguments, lambda _: True)
+
+
+def try_send(address, number):
+    """Returns the refusal, if there is one."""
+    try:
+        send(address, TOPIC, body_of(str(number)), queue_id=number % QUEUES, label=number, UNIQ_KEY=f"{number:032X}")
+    except Refused as refusal:
+        return str(refusal)
+    return None
+
+
+def fail_over(cluster):
+    """Returns the new leader's address."""
+    cluster.leader().kill()
+    cluster.heal()
+    return cluster.leader().remoting
+
+
+def wait_for_messages(consumers, count):
+    wait_for(f"{count} messages at every consumer", lambda: all(len(consumer.labels()) >= count for consumer in consumers), TIMEOUT_S)
+
+
+def keep_busy(cluster, consumers, numbers):
+    """Sends as fast as the consumers keep up, and kills the leader twice. No send may be refused."""
+    address = cluster.leader().remoting
+    for number in numbers:
+        if number in (numbers[len(numbers) // 3], numbers[2 * len(numbers) // 3]):
+            address = fail_over(cluster)
+        if number % 16 == 0:
+            wait_for_messages(consumers, number - LAG_MAX)
+        assert try_send(address, number) is None, f"send {number}"
+    wait_for_messages(consumers, numbers.stop)
+    assert all(consumer.labels() == set(map(str, range(numbers.stop))) for consumer in consumers)
+
+
+def fill(cluster):
+    """Sends until a refusal names what holds the space. Returns the number of messages, and that refusal."""
+    address, count = cluster.leader().remoting, 0
+    while "holds" not in (refusal := try_send(address, count) or ""):
+        count += not refusal
+        assert count < DISK_MESSAGES
+    return count, refusal
+
+
+def test_a_group_whose_consumers_keep_up_writes_ten_times_its_disks_without_a_refusal(cluster):
+    keep_busy(cluster, [consume(cluster, group) for group in GROUPS], range(10 * DISK_MESSAGES))
+
+
+def test_a_blocked_group_loses_nothing_and_recovers_once_its_consumers_catch_up(cluster):
+    count, refusal = fill(cluster)
+    assert count > DISK_MESSAGES // 2 and all(name in refusal for name in [f"topic {TOPIC} holds", *GROUPS])
+    fail_over(cluster)
+    wait_for("the alarm", lambda: f"topic {TOPIC} holds" in str(cluster.leader().status()["alarms"]), TIMEOUT_S)
+    usage = json.loads(cluster.admin("usage", "-t", TOPIC, "--json"))[0]
+    assert (usage["topics"][0]["unreadMessages"], sorted(usage["topics"][0]["unreadBy"])) == (count, sorted(GROUPS))
+    assert "skipAccumulatedMessage" in cluster.admin("usage")
+
+    consumers = [consume(cluster, group) for group in GROUPS]
+    wait_for_messages(consumers, count)
+    wait_for("the alarms to end", lambda: not cluster.leader().status()["alarms"], TIMEOUT_S)
+    keep_busy(cluster, consumers, range(count, count + DISK_MESSAGES))
+
+
+def test_the_command_in_the_refusal_frees_the_space(cluster):
+    for group in GROUPS[1:]:
+        cluster.change("deleteSubGroup", "-g", group)
+    count, refusal = fill(cluster)
+    cluster.admin(*shlex.split(refusal.split("`")[1])[2:])
+    address = cluster.leader().remoting
+    for number in range(count, count + DISK_MESSAGES // 2):
+        wait_for("room", lambda number=number: try_send(address, number) is None, TIMEOUT_S)
