@@ -30,7 +30,12 @@ def cluster(new_cluster):
             for queue in range(QUEUES):
                 call(cluster.leader().remoting, COMMIT, consumerGroup=group, topic=TOPIC, queueId=queue, commitOffset=0)
         cluster.change("setConsumeMode", "-t", TOPIC, "-g", "push-pop", "-m", "POP")
+        log_plans(cluster)
         yield cluster
+
+
+def log_plans(cluster):
+    cluster.admin("logLevel", "info,broker::space=debug", "-a", cluster.leader().process.http)
 
 
 def consume(cluster, group):
@@ -56,6 +61,7 @@ def fail_over(cluster):
     """Returns the new leader's address."""
     cluster.leader().kill()
     cluster.heal()
+    log_plans(cluster)
     return cluster.leader().remoting
 
 

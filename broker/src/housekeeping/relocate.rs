@@ -23,7 +23,8 @@ use crate::pull::relocated::locate;
 use crate::pull::verify::VerifiedEntry;
 use crate::state::{COPY_QUEUE, Relocate};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Sends may be waiting for the segment.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of messages copied per log entry.
 const BATCH_MESSAGES: usize = 256;
 

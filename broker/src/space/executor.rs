@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::json;
 use store::CommitlogOffset;
 use tokio::time::sleep;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::arrivals::Arrivals;
 use super::facts::Facts;
@@ -57,11 +57,11 @@ pub(super) async fn run(node: &Arc<Node>) {
         }
         if let Some(term) = term {
             let executor = executor.get_or_insert_with(|| Executor::new(node, term));
-            let start = node.group.log_start();
+            let before = stored(node);
             abandon::serve(&mut executor.writer).await;
             let planned = executor.run_plan(&arrivals).await;
             // More may be due, and chores must not hold that up.
-            if planned.is_ok() && node.group.log_start() > start {
+            if planned.is_ok() && stored(node) != before {
                 continue;
             }
             let chores = executor.chores.run(&mut executor.writer).await;
@@ -69,6 +69,12 @@ pub(super) async fn run(node: &Arc<Node>) {
         }
         node.timer.tick(POLL_INTERVAL).await;
     }
+}
+
+/// Changes whenever space is freed.
+fn stored(node: &Node) -> (CommitlogOffset, u64) {
+    let tables = node.group.tables();
+    (tables.log_start(), tables.archive().version())
 }
 
 impl Executor {
@@ -85,10 +91,17 @@ impl Executor {
         }
         let (facts, gathered) = self.gatherer.gather(&node, arrivals).await;
         let plan = plan(&facts);
+        debug!(log = ?facts.log, disks = ?facts.disks, facts.archive_bytes, facts.contents.pinned_from, ?plan, "planned");
+        let short_from =
+            plan.headroom.as_ref().filter(|_| !plan.is_short).map_or(u64::MAX, |range| range.start);
         let has_work = plan.step.is_some() || !plan.rewrite.is_empty() || plan.cuts != facts.expired_messages;
-        let pause = PLAN_INTERVAL.max(PAUSE_FACTOR * node.monotonic().saturating_sub(started));
-        self.next =
-            (if has_work { started } else { started + pause }, facts.log.end + facts.segment_bytes / 8);
+        let rest = PAUSE_FACTOR * node.monotonic().saturating_sub(started);
+        let rest = match (has_work, plan.is_freeing) {
+            (true, _) => Duration::ZERO,
+            (false, true) => rest,
+            (false, false) => rest.max(PLAN_INTERVAL),
+        };
+        self.next = (started + rest, short_from.min(facts.log.end + facts.segment_bytes / 8));
         publish(&node, &facts, &plan, gathered.is_ok());
         let result = self.execute(&facts, plan).await;
         gathered.map_err(ArchiveError::from).and(result)
@@ -98,7 +111,11 @@ impl Executor {
     async fn execute(&mut self, facts: &Facts, plan: Plan) -> Result<(), ArchiveError> {
         let node = Arc::clone(&self.writer.node);
         let is_forced = plan.is_short || node.group.reserve.is_short(node.group.log_start());
+        let is_cut_alone = plan.step.is_none() && plan.cuts != facts.expired_messages;
         let cut = expire::cut(&self.writer, plan.cuts, is_forced).await;
+        if cut.is_ok() && is_cut_alone {
+            info!("deleted the oldest consumed messages, because the disks are short of space");
+        }
         if cut.is_ok() {
             node.services.headroom.settle(&facts.shares, &plan.shares);
         }
@@ -169,7 +186,7 @@ impl Executor {
 /// Passes on the parts of a plan that other tasks carry out. Incomplete facts leave the explanations as they were.
 fn publish(node: &Node, facts: &Facts, plan: &Plan, is_complete: bool) {
     match plan.headroom.clone() {
-        Some(range) => node.services.headroom.place(range, facts.log.end),
+        Some(range) => node.services.headroom.place(range, plan.pause_bytes, facts.log.end),
         None => node.services.headroom.clear(),
     }
     node.group.reserve.want_start(CommitlogOffset(plan.relocate_timers_below));

@@ -35,9 +35,7 @@ const DISK_BYTES_MAX: u64 = 1 << 56;
 pub(super) async fn watch_disks(node: &Node) {
     loop {
         node.timer.tick(SURVEY_INTERVAL).await;
-        if node.services.space.lock().is_short
-            || node.services.headroom.is_near(node.group.log.ends().appended.0)
-        {
+        if node.services.space.lock().is_short || node.services.headroom.is_near() {
             profiles::survey(node).await;
         }
     }

@@ -24,9 +24,13 @@ use crate::state::archive::ByQueue;
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub is_short: bool,
+    /// Whether the shortage will ease at once, rather than after a backlog has been archived.
+    pub is_freeing: bool,
     pub causes: Vec<Cause>,
     pub alarms: Vec<Finding>,
     pub headroom: Option<Range<u64>>,
+    /// The length of the log from which sends wait for space.
+    pub pause_bytes: Option<u64>,
     /// Pending timer messages below this offset are relocated.
     pub relocate_timers_below: u64,
     /// So are all other pending messages below this one.
@@ -75,6 +79,10 @@ pub(super) fn plan(facts: &Facts) -> Plan {
         Bucket::None if plan.is_short && plan.step.is_none() => plan.free_space(facts),
         Bucket::None | Bucket::Wanted => {}
     }
+    // Until a plan has found the disks short, nobody knows whether space can be freed.
+    let pause_at = plan.headroom.as_ref().map(|range| range.start + (range.end - range.start) / 4);
+    plan.pause_bytes =
+        pause_at.filter(|_| plan.is_freeing || !plan.is_short).map(|at| at.saturating_sub(facts.log.start));
     plan.limit_shares(facts);
     plan.warn(facts);
     plan
@@ -131,16 +139,15 @@ impl Plan {
         let victims = victims(facts);
         let (archived, logged) = consumed_bytes(victims.iter().copied());
         self.rewrite.clone_from(&contents.sparse_parts);
+        self.is_freeing = contents.sparse_bytes.max(archived) >= worthwhile;
         if !facts.is_full && contents.sparse_bytes >= worthwhile {
             return;
         }
         let gain = garbage_bytes(facts) + logged;
-        let starts_consumed =
-            |queue: &Queue| queue.unread_from.min(queue.next_segment_from) > queue.logged_from;
+        let is_consumed = |queue: &Queue| queue.unread_from.min(queue.next_segment_from) > queue.logged_from;
+        let starts_consumed = victims.iter().any(|topic| topic.queues.iter().any(is_consumed));
         let is_gainful = if facts.may_delete_early {
-            facts.is_full
-                || gain >= worthwhile
-                || victims.iter().any(|topic| topic.queues.iter().any(starts_consumed))
+            facts.is_full || gain >= worthwhile || starts_consumed
         } else {
             gain >= (facts.log.end - facts.log.start) / EXPIRED_SHARE_DIVISOR
         };
@@ -154,12 +161,11 @@ impl Plan {
             });
         };
         // Relocating nearly the whole log, over and over, would gain nothing. A full group must, to deliver what is due.
-        if contents.pinned_from < next
-            && !facts.is_full
-            && gain < contents.pending_bytes / RELOCATION_GAIN_DIVISOR
-        {
+        let is_pinned = contents.pinned_from < next;
+        if is_pinned && !facts.is_full && gain < contents.pending_bytes / RELOCATION_GAIN_DIVISOR {
             return;
         }
+        self.is_freeing |= starts_consumed || (is_pinned && gain >= facts.segment_bytes);
         self.cut(&victims, |queue| queue.next_segment_from);
         (self.relocate_timers_below, self.relocate_below) = (self.relocate_timers_below.max(next), next);
         let names: Vec<_> = facts.short_disks(0).into_iter().map(node_name).collect();
@@ -170,7 +176,7 @@ impl Plan {
         };
         self.advance(
             facts,
-            Step { to: next, keeps: Keeps::All, reason: format!("{reason}; unread messages were archived") },
+            Step { to: next, keeps: Keeps::All, reason: format!("{reason}; no unread message is lost") },
         );
     }
 

@@ -27,8 +27,9 @@ use crate::timer::QUEUE;
 use crate::timer::deliver::{proposal, set_aside};
 use crate::timer::record::{TimerRecord, Undeliverable};
 
-/// How often to check for records to relocate.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often to check for records to relocate while sends may be waiting for their segment, and otherwise.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Limit on the records relocated in one entry.
 const BATCH_MESSAGES: usize = 256;
 /// A record that is due within this time is not worth relocating.
@@ -53,7 +54,12 @@ pub fn purge_bound(node: &Node, target: CommitlogOffset) -> io::Result<Commitlog
 /// Runs until shutdown, and relocates records while this node is the leader.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(node.timer, POLL_INTERVAL, shutdown);
+    let mut due = Duration::ZERO;
     while ticks.next().await {
+        if node.monotonic() < due && node.group.release_limits().move_below <= node.group.log.ends().min {
+            continue;
+        }
+        due = node.monotonic() + IDLE_INTERVAL;
         while let Some(term) = node.group.serving_term() {
             if !relocate_batch(&node, term).await {
                 break;

@@ -177,6 +177,10 @@ async fn propose_all(
         if node.group.serving_term() != Some(header.term) {
             return None;
         }
+        if propose::awaits_space(node) && node.monotonic() < deadline {
+            propose::wait_for_capacity(node, 0, deadline).await;
+            continue;
+        }
         let mut builder = propose::build(node, header.term, sends.iter());
         let rejection = match builder.propose(node, header.term, Some((header.run_id, header.first))) {
             Ok(proposed) => return Some((builder.plans, proposed)),

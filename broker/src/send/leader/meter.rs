@@ -96,10 +96,16 @@ fn admit_keys(node: &Node, send: &SendPayload) -> Result<Option<KeyPermit>, Reje
 
 /// Clients send their own retries and dead letters. Those are exempt, or a backlog could never drain.
 fn check_headroom(node: &Node, send: &SendPayload) -> Result<(), Rejection> {
-    let (topic, bytes) = (&send.header.topic, send.estimated_bytes() as u64);
-    if topic.starts_with(names::RETRY_PREFIX)
+    let (headroom, topic) = (&node.services.headroom, &send.header.topic);
+    if !headroom.is_near()
+        || topic.starts_with(names::RETRY_PREFIX)
         || topic.starts_with(names::DLQ_PREFIX)
-        || node.services.headroom.admit(topic, bytes, node.group.log.ends().appended.0, || node.monotonic())
+        || headroom.admit(
+            topic,
+            send.estimated_bytes() as u64,
+            node.group.log.ends().appended.0,
+            node.monotonic(),
+        )
     {
         return Ok(());
     }

@@ -93,7 +93,15 @@ pub fn build<'a>(
 /// Whether Raft probably has room for sends of this estimated size. Building their proposal to find out is expensive.
 pub fn has_capacity(node: &Node, estimated_bytes: impl FnOnce() -> usize) -> bool {
     let available = node.group.raft.available_bytes();
-    available >= node.group.raft.entry_bytes_max() || available >= estimated_bytes()
+    (available >= node.group.raft.entry_bytes_max() || available >= estimated_bytes()) && !awaits_space(node)
+}
+
+/// Whether the log has outrun a deletion that is under way. Sends then wait as they do for an overloaded Raft.
+pub fn awaits_space(node: &Node) -> bool {
+    node.services.headroom.is_near() && {
+        let ends = node.group.log.ends();
+        node.services.headroom.must_wait(ends.appended.0 - ends.min.0, node.monotonic())
+    }
 }
 
 /// Waits until sends that found Raft overloaded are worth proposing again, or until the monotonic time `deadline`.

@@ -162,6 +162,9 @@ impl SessionSends {
         mut sends: VecDeque<PendingSend>,
         deadline: Duration,
     ) {
+        if propose::awaits_space(node) {
+            propose::wait_for_capacity(node, 0, deadline).await;
+        }
         while let Err(waiting) = self.propose(node, first, sends) {
             if node.monotonic() >= deadline {
                 return reject_all(node, waiting, &overloaded());

@@ -60,7 +60,7 @@ impl Model {
     fn send(&mut self, topic: usize) -> bool {
         let end = self.facts.log.end;
         let is_admitted =
-            !self.is_full() && self.headroom.admit(TOPICS[topic], MESSAGE_BYTES, end, || Duration::ZERO);
+            !self.is_full() && self.headroom.admit(TOPICS[topic], MESSAGE_BYTES, end, Duration::ZERO);
         if is_admitted {
             self.append(topic, 1);
         }
@@ -150,7 +150,7 @@ impl Model {
             self.facts.log.end += MESSAGE_BYTES;
         }
         self.headroom.settle(&facts.shares, &plan.shares);
-        self.headroom.place(plan.headroom.clone().unwrap_or_default(), self.facts.log.end);
+        self.headroom.place(plan.headroom.clone().unwrap_or_default(), None, self.facts.log.end);
         plan
     }
 

@@ -1,24 +1,27 @@
 //! Headroom: the last stretch of log before the disks are full, which the topics share.
 //!
 //! A topic may take only as much of it as it leaves. A flood thus stops halfway, and quiet topics keep sending.
-//! `space/plan.rs` places the stretch, and decides what each topic gets back.
+//! Sends that outrun a deletion wait for it instead. `space/plan.rs` places the stretch, and decides what each topic gets back.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// More than the sends that can be admitted but not yet appended.
-const IN_FLIGHT_BYTES: u64 = 256 << 20;
+/// More than the log can grow between two plans.
+const NEAR_BYTES: u64 = 4 << 30;
+/// The longest that sends wait for space. It is shorter than their wait for an overloaded Raft, which ends in a refusal.
+const PAUSE_MAX: Duration = Duration::from_millis(700);
 
 /// Bytes of the headroom, by topic.
 pub type Shares = BTreeMap<String, u64>;
 
+#[derive(Default)]
 pub struct Headroom {
-    /// Below this log end, sends are spared the lock.
-    near_from: AtomicU64,
+    /// Spares sends the lock while the disks have plenty of room.
+    is_near: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -29,23 +32,29 @@ struct State {
     admitted_end: u64,
     taken: Shares,
     refused_at: BTreeMap<String, Duration>,
-}
-
-impl Default for Headroom {
-    fn default() -> Self {
-        Self { near_from: u64::MAX.into(), state: Mutex::default() }
-    }
+    /// While space is being freed, the length of the log from which sends wait for that.
+    pause_bytes: Option<u64>,
+    /// Since when the log has been longer.
+    paused_at: Option<Duration>,
 }
 
 impl Headroom {
-    /// Whether a log that ends at `appended` is in the headroom, or about to enter it.
-    pub fn is_near(&self, appended: u64) -> bool {
-        appended >= self.near_from.load(Ordering::Relaxed)
+    /// Whether the log is in the headroom, or may soon be.
+    pub fn is_near(&self) -> bool {
+        self.is_near.load(Ordering::Relaxed)
+    }
+
+    /// Whether sends should wait, given the length of the log on this node's disk.
+    pub fn must_wait(&self, log_bytes: u64, now: Duration) -> bool {
+        let mut state = self.state.lock();
+        let is_ahead = state.pause_bytes.is_some_and(|bytes| log_bytes >= bytes);
+        state.paused_at = is_ahead.then(|| state.paused_at.unwrap_or(now));
+        state.paused_at.is_some_and(|since| now < since + PAUSE_MAX)
     }
 
     /// Admits every send from now on.
     pub fn clear(&self) {
-        self.near_from.store(u64::MAX, Ordering::Relaxed);
+        self.is_near.store(false, Ordering::Relaxed);
         *self.state.lock() = State::default();
     }
 
@@ -54,13 +63,13 @@ impl Headroom {
     }
 
     /// Moves the headroom to `range`.
-    pub fn place(&self, range: Range<u64>, appended: u64) {
-        self.near_from.store(range.start.saturating_sub(IN_FLIGHT_BYTES), Ordering::Relaxed);
+    pub fn place(&self, range: Range<u64>, pause_bytes: Option<u64>, appended: u64) {
+        self.is_near.store(appended + NEAR_BYTES >= range.start, Ordering::Relaxed);
         let mut state = self.state.lock();
         if appended < range.start {
             state.refused_at.clear();
         }
-        (state.range, state.admitted_end) = (range, 0);
+        (state.range, state.pause_bytes, state.admitted_end) = (range, pause_bytes, 0);
     }
 
     /// Replaces the shares `before` with `after`, and keeps what the topics have taken since.
@@ -76,16 +85,13 @@ impl Headroom {
     }
 
     /// Whether `topic` may add `bytes` to a log that ends at `appended`.
-    pub fn admit(&self, topic: &str, bytes: u64, appended: u64, now: impl FnOnce() -> Duration) -> bool {
-        if !self.is_near(appended) {
-            return true;
-        }
+    pub fn admit(&self, topic: &str, bytes: u64, appended: u64, now: Duration) -> bool {
         let mut state = self.state.lock();
         let end = state.admitted_end.max(appended) + bytes;
         if end > state.range.start && !state.range.is_empty() {
             let taken = state.taken.get(topic).unwrap_or(&0) + bytes;
             if taken > state.range.end.saturating_sub(end) {
-                state.refused_at.insert(topic.to_owned(), now());
+                state.refused_at.insert(topic.to_owned(), now);
                 return false;
             }
             state.taken.insert(topic.to_owned(), taken);
@@ -107,10 +113,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn sends_wait_for_each_deletion_but_not_for_long() {
+        let headroom = Headroom::default();
+        headroom.place(0..1, Some(500), 0);
+        assert_eq!([499, 500].map(|bytes| headroom.must_wait(bytes, Duration::ZERO)), [false, true]);
+        assert_eq!([500, 499, 500].map(|bytes| headroom.must_wait(bytes, PAUSE_MAX)), [false, false, true]);
+    }
+
+    #[test]
     fn floods_leave_room_for_a_quiet_topic_and_resume_once_their_share_is_returned() {
         let headroom = Headroom::default();
-        let admit = |topic, bytes| headroom.admit(topic, bytes, 1_000, || Duration::ZERO);
-        headroom.place(1_000..2_000, 1_000);
+        let admit = |topic, bytes| headroom.admit(topic, bytes, 1_000, Duration::ZERO);
+        headroom.place(1_000..2_000, None, 1_000);
         assert_eq!(["a", "b"].map(|topic| (0..100).filter(|_| admit(topic, 50)).count()), [10, 5]);
         let before = headroom.shares();
         assert!(admit("quiet", 100));
