@@ -119,7 +119,7 @@ impl<'a> Consumers<'a> {
         let light = self.light_bounds.get_or_init(|| self.find_light_bounds()).get(topic).copied();
         let lite = self.tables.lite().parent(topic).map(|parent| {
             let mut bound = self.node.group.applied_end();
-            for (name, head) in parent.heads.iter() {
+            for (name, head) in &parent.heads {
                 let readers = parent.groups.values().filter(|group| {
                     group.backfill_from.is_some()
                         || group.lag_in(*name) > 0
@@ -136,11 +136,11 @@ impl<'a> Consumers<'a> {
 
     fn find_light_bounds(&self) -> BTreeMap<String, CommitlogOffset> {
         let (light, mut cursors, mut bounds) = (self.tables.light_queues(), HashMap::new(), BTreeMap::new());
-        for ((_, name), offset) in light.cursors.iter() {
+        for ((_, name), offset) in &light.cursors {
             cursors.entry(*name).and_modify(|next: &mut u64| *next = (*next).min(*offset)).or_insert(*offset);
         }
         let end = self.node.group.applied_end();
-        for (name, head) in light.heads.iter() {
+        for (name, head) in &light.heads {
             for parent in light.parents_of(head) {
                 let search =
                     |target| Search::within(self.node, *name, head.span, light.parents_of(head), target);

@@ -228,6 +228,7 @@ impl From<Record> for RecordLine {
 /// covered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a member of the history's first event")]
 pub struct Start {
     /// The names of the group's nodes at the start.
     pub nodes: Vec<Arc<str>>,

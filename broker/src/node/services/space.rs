@@ -1,4 +1,4 @@
-//! What the leader's executor in `space/` shares with the rest of the node. It lasts for one term.
+//! The state that the leader's executor in `space/` shares with the rest of the node. It lasts for one term.
 
 use store::CommitlogOffset;
 use web::health::Finding;

@@ -96,7 +96,7 @@ pub fn has_capacity(node: &Node, estimated_bytes: impl FnOnce() -> usize) -> boo
     (available >= node.group.raft.entry_bytes_max() || available >= estimated_bytes()) && !awaits_space(node)
 }
 
-/// Whether the log has outrun a deletion that is under way. Sends then wait as they do for an overloaded Raft.
+/// Whether the log has outrun a deletion that is in flight. Sends then wait as they do for an overloaded Raft.
 pub fn awaits_space(node: &Node) -> bool {
     node.services.headroom.is_near() && {
         let ends = node.group.log.ends();

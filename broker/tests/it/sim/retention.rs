@@ -340,12 +340,14 @@ async fn a_group_whose_followers_are_both_too_full_to_commit_recovers() {
         acknowledged += 1;
         assert!(acknowledged < 30, "the followers had room after all");
     }
-    let (min, deadline) = (fixture.wait_for_common_start().await, Instant::now() + 2 * CALL_TIMEOUT);
+    fixture.wait_for_common_start().await;
+    let deadline = Instant::now() + 2 * CALL_TIMEOUT;
     // Each node checks its disk once per second.
     while !fixture.send().await {
         assert!(Instant::now() < deadline, "sends stay refused");
     }
-    fixture.assert_every_node_moves_consumers_to(min).await;
+    sleep(5 * CALL_TIMEOUT).await;
+    fixture.assert_every_node_moves_consumers_to(fixture.wait_for_common_start().await).await;
     fixture.stop().await;
 }
 

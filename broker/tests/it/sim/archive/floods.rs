@@ -304,11 +304,13 @@ async fn a_follower_that_prefers_not_to_lead_still_counts_as_having_room() {
     assert!(fixture.node(partial).group.lacks_retained_messages());
     let properties = [("cleanFileForciblyEnable".to_owned(), "false".to_owned())].into();
     fixture.submit(Change::SetProperties { properties, now_ms: 1 }).await;
+    fixture.configure("%RETRY%readers", &[]).await;
     let full = &fixture.cluster.machines[&(partial % 3 + 1)].disk;
     full.set_capacity(Some(full.used_bytes() + SEGMENT_BYTES));
     for _ in 0..10 {
         sleep(Duration::from_secs(1)).await;
-        fixture.send(QUIET, 50).await.unwrap();
+        // Retries need no share of the headroom, but are refused while the quorum depends on a full disk.
+        fixture.send("%RETRY%readers", 50).await.unwrap();
     }
     assert!(fixture.node(partial % 3 + 1).group.is_own_disk_full());
     fixture.stop().await;

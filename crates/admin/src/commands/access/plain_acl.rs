@@ -83,7 +83,7 @@ pub(super) fn read(yaml: &Yaml) -> anyhow::Result<PlainAcl> {
         ensure!(!is_account_key, "line {line}: {key} is outside of any account; check its indentation");
         match SECTIONS.iter().find(|section| settings::is_typo_of(key, section)) {
             Some(section) => {
-                ensure!(is_key(section), "line {line}: unknown key {key:?}; did you mean {section}?")
+                ensure!(is_key(section), "line {line}: unknown key {key:?}; did you mean {section}?");
             }
             None => skipped.push(format!("the unknown key {key:?} on line {line}")),
         }
