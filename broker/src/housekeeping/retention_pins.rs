@@ -73,7 +73,7 @@ pub fn relocatable_below(node: &Node, bound: CommitlogOffset) -> io::Result<Vec<
 
 /// The pending messages of one queue, which need not be consecutive.
 pub struct Backlog {
-    topic: String,
+    pub topic: String,
     queue_id: u32,
     first: u64,
     pub count: u64,

@@ -171,6 +171,10 @@ fn with_change(proposal: Proposal, change: &Change, level: u16) -> Result<Propos
             }
             Ok(proposal.with_priority(Priority::Operator))
         }
+        // Both release unread messages, so they must work on a full disk.
+        Change::DeleteGroup { .. } | Change::ResetOffsets { .. } => {
+            Ok(proposal.with_priority(Priority::Operator))
+        }
         // An operator must be able to shorten retention on a full disk.
         Change::SetProperties { .. } => Ok(proposal.with_priority(Priority::Control)),
         // Finalizing an upgrade may be what enables a group to free its disks.

@@ -2,11 +2,13 @@
 //! usage` and the console all show these texts. They have no sizes, so that an alarm does not change with every send.
 
 use platform::shell_quote;
+use protocol::names;
 use web::health::{AlarmKind, Finding};
 
 use super::facts::{Bucket, Facts, Topic};
 use crate::config::thresholds::worthwhile_bytes;
 use crate::node::services::space::Cause;
+use crate::usage::unread::{Holder, HolderKind};
 
 /// The most topics, and groups of each, that are named.
 const NAMES_MAX: usize = 5;
@@ -27,8 +29,10 @@ pub(super) fn causes(facts: &Facts) -> Vec<Cause> {
     let mut topics: Vec<_> = facts.contents.topics.iter().map(|topic| (size(topic), topic)).collect();
     topics.retain(|(bytes, _)| *bytes >= worthwhile_bytes(facts.segment_bytes));
     topics.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
-    if topics.is_empty() && facts.next_start().is_none() {
-        return vec![general("other files fill the disks; remove them, or add space")];
+    if facts.next_start().is_none()
+        && topics.iter().map(|(bytes, _)| bytes).sum::<u64>() < facts.segment_bytes
+    {
+        return vec![general("the disks have too little room for the log; remove other files, or add space")];
     }
     let cause = |(_, topic): (u64, &Topic)| Cause { topic: topic.name.clone(), text: describe(facts, topic) };
     topics.into_iter().take(NAMES_MAX).map(cause).collect()
@@ -36,47 +40,76 @@ pub(super) fn causes(facts: &Facts) -> Vec<Cause> {
 
 fn describe(facts: &Facts, topic: &Topic) -> String {
     let (name, quoted, cluster) = (&topic.name, shell_quote(&topic.name), shell_quote(&facts.cluster));
-    let set = |attribute| format!("`trireme admin updateTopic -c {cluster} -t {quoted} -a +{attribute}`");
-    let (archived, logged) = topic.consumed_bytes();
-    let (holds, remedy) = if 2 * topic.pending_bytes > topic.held_bytes().max(archived + logged) {
-        let delete = format!("`trireme admin deleteTopic -c {cluster} -t {quoted}`");
-        (
+    // A pop's retry topic has the retention of the popped one.
+    let configured = shell_quote(names::parts_of_pop_retry_topic(name).map_or(name, |(_, popped)| popped));
+    let set = |attribute| format!("`trireme admin updateTopic -c {cluster} -t {configured} -a +{attribute}`");
+    let (limit, (archived, logged)) = (set("retention.bytes=SIZE"), topic.consumed_bytes());
+    let is_most = |bytes: u64| {
+        2 * bytes > topic.held_bytes().max(if facts.may_delete_early { 0 } else { archived + logged })
+    };
+    let (leasing, behind): (Vec<_>, Vec<_>) =
+        topic.holders.iter().cloned().partition(|holder| holder.kind == HolderKind::Leasing);
+    let (holds, remedy) = match (leasing.first(), behind.first()) {
+        (Some(first), _) if is_most(topic.leased_bytes) => (
+            format!(
+                "messages that these consumer groups have popped but not acknowledged: {}",
+                list(&leasing)
+            ),
+            format!(
+                "let them do so, or give the messages up with `trireme admin deleteSubGroup -c {cluster} -g {}`",
+                shell_quote(&first.group)
+            ),
+        ),
+        _ if is_most(topic.pending_bytes) => (
             "delayed or half messages".to_owned(),
-            format!("wait for their delivery, or give them up with {delete}"),
-        )
-    } else if topic.is_promised {
-        (
+            format!(
+                "wait for their delivery, or give them up with `trireme admin deleteTopic -c {cluster} -t {quoted}`"
+            ),
+        ),
+        _ if topic.is_promised => (
             "messages that its retention.time keeps".to_owned(),
-            format!("shorten that with {}", set("retention.time=TIME")),
-        )
-    } else if !facts.may_delete_early && archived + logged > topic.held_bytes() {
-        let allow =
-            format!("`trireme admin updateBrokerConfig -c {cluster} -k cleanFileForciblyEnable -v true`");
-        ("consumed messages".to_owned(), format!("let the group delete them with {allow}"))
-    } else if let Some(first) = topic.holders.first() {
-        let mut groups: Vec<_> =
-            topic.holders.iter().take(NAMES_MAX).map(|holder| holder.group.clone()).collect();
-        groups.extend(more(topic.holders.len()));
-        let give_up = if first.can_skip && facts.may_delete_early {
-            format!("`trireme admin skipAccumulatedMessage -g {} -t {quoted}`", shell_quote(&first.group))
-        } else {
-            set("retention.bytes=SIZE")
-        };
-        (
-            format!("messages that these consumer groups have yet to read: {}", groups.join(", ")),
-            format!("let them catch up, or give the messages up with {give_up}"),
-        )
-    } else {
-        let remedy = format!("consume them, or give the oldest up with {}", set("retention.bytes=SIZE"));
-        ("messages that no consumer group is known to have read".to_owned(), remedy)
+            format!("or shorten that with {}", set("retention.time=TIME")),
+        ),
+        _ if !facts.may_delete_early && archived + logged > topic.held_bytes() => (
+            "consumed messages".to_owned(),
+            format!(
+                "or let the group delete them with `trireme admin updateBrokerConfig -c {cluster} -k cleanFileForciblyEnable -v true`"
+            ),
+        ),
+        (_, Some(first)) => {
+            let skip = format!(
+                "`trireme admin skipAccumulatedMessage -g {} -t {quoted}`",
+                shell_quote(&first.group)
+            );
+            let remedy = match first.kind {
+                HolderKind::Broadcasting => format!(
+                    "or, since broadcasting consumers commit no offsets, limit the topic with {limit}"
+                ),
+                HolderKind::Behind if facts.may_delete_early => {
+                    format!("let them catch up, or give the messages up with {skip}")
+                }
+                _ => format!("let them catch up, or give the messages up with {limit}"),
+            };
+            (format!("messages that these consumer groups have yet to read: {}", list(&behind)), remedy)
+        }
+        (_, None) => (
+            "messages that no consumer group is known to have read, in its queues or its light queues"
+                .to_owned(),
+            format!("consume them, or give the oldest up with {limit}"),
+        ),
     };
     format!("topic {name} holds {holds}; add space, {remedy}")
+}
+
+fn list(holders: &[Holder]) -> String {
+    let named = holders.iter().take(NAMES_MAX).map(|holder| holder.group.clone());
+    named.chain(more(holders.len())).collect::<Vec<_>>().join(", ")
 }
 
 /// The alarms that precede the expiry of dead letters.
 pub(super) fn expiring_letters(facts: &Facts) -> impl Iterator<Item = Finding> {
     let describe = |topic: &String| {
-        let group = protocol::names::group_of_dlq_topic(topic).unwrap_or(topic);
+        let group = names::group_of_dlq_topic(topic).unwrap_or(topic);
         format!(
             "dead letters of consumer group {group} will soon expire; see `trireme admin deadLetters list -g {}`, and \
              resend or export them",

@@ -91,8 +91,9 @@ pub(super) struct Topic {
     /// The size of its messages in the log, and in the archive before compression.
     pub logged_bytes: u64,
     pub archived_bytes: u64,
-    /// The size of those that wait for delivery to it.
+    /// The size of those that wait for delivery to it or for an acknowledgment, and of the latter alone.
     pub pending_bytes: u64,
+    pub leased_bytes: u64,
     /// Whether it has a `retention.time`.
     pub is_promised: bool,
     /// Whether it keeps messages for longer than the log does.
@@ -134,9 +135,10 @@ impl Facts {
         let reserve_bytes =
             thresholds::reserve_bytes(disk.total_bytes, self.segment_bytes, self.release_bytes);
         // The queues and the index grow too.
-        let taken_bytes = reserve_bytes + self.archive_bytes + self.segment_bytes / 4;
-        let segments =
-            (self.log.start + disk.capacity_bytes.saturating_sub(taken_bytes)) / self.segment_bytes;
+        let room_bytes = disk.capacity_bytes.saturating_sub(reserve_bytes + self.segment_bytes / 4);
+        // The log must get far enough to shrink, even if that takes the disk to its reserve for a moment.
+        let room_bytes = room_bytes.max((SEGMENTS_MIN as u64 + 2) * self.segment_bytes);
+        let segments = (self.log.start + room_bytes.saturating_sub(self.archive_bytes)) / self.segment_bytes;
         (segments * self.segment_bytes).saturating_sub(store::preallocated_bytes(self.segment_bytes))
     }
 

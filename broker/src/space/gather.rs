@@ -211,9 +211,12 @@ fn recent_bytes(node: &Node, from: CommitlogOffset) -> io::Result<Shares> {
 /// `next` is the end of the oldest segment. The queues and the archive are measured only if the disks are short.
 fn contents(node: &Node, next: Option<u64>, is_short: bool) -> io::Result<Contents> {
     let (pinned_from, pins) = retention_pins::find(node)?;
-    let backlogs = retention_pins::backlogs(node);
-    let pending_bytes =
-        backlogs.iter().map(|backlog| backlog.estimate_bytes(node)).sum::<io::Result<u64>>()?;
+    let mut backlogs = BTreeMap::<_, u64>::new();
+    for backlog in retention_pins::backlogs(node) {
+        let bytes = backlog.estimate_bytes(node)?;
+        *backlogs.entry(backlog.topic).or_default() += bytes;
+    }
+    let mut pending_bytes = backlogs.values().sum();
     let (tables, consumers) = (node.group.tables().clone(), Consumers::new(node));
     let outlives_log = |name: &str| tables.retention(name).outlives(node.log_retention_ms());
     let is_measured = is_short || tables.topics().any(|topic| outlives_log(&topic.name));
@@ -226,10 +229,12 @@ fn contents(node: &Node, next: Option<u64>, is_short: bool) -> io::Result<Conten
             continue;
         }
         let own_bytes = *own.get(&size.name).unwrap_or(&0);
+        let leased_bytes = *backlogs.get(&size.name).unwrap_or(&0);
         let mut topic = Topic {
+            leased_bytes,
             logged_bytes: own_bytes - size.archived_bytes,
             archived_bytes: size.archived_bytes,
-            pending_bytes: (size.bytes - own_bytes).min(pending_bytes),
+            pending_bytes: (size.bytes - own_bytes).min(pending_bytes).max(leased_bytes),
             is_promised: tables.retention(&size.name).is_promised(),
             outlives_log: outlives_log(&size.name),
             name: size.name,
@@ -246,6 +251,10 @@ fn contents(node: &Node, next: Option<u64>, is_short: bool) -> io::Result<Conten
             topic.holders = progress.holders;
         }
         topics.push(topic);
+    }
+    // The timer messages of a deleted topic are pending until a relocation drops them, but that frees their space.
+    if is_charged {
+        pending_bytes = topics.iter().map(|topic| topic.pending_bytes).sum::<u64>().min(pending_bytes);
     }
     let (sparse_parts, sparse_bytes) = if is_short { merge::choose(node, true) } else { Default::default() };
     let pins = pins.into_iter().map(|pin| (pin.from.0, pin.description)).collect();

@@ -172,7 +172,7 @@ impl Plan {
         let reason = if names.is_empty() {
             "the disks have room for only a few more segments".to_owned()
         } else {
-            format!("the disk of {} is more than {SHORT_PERCENT} % full", names.join(" and of "))
+            format!("the disks are more than {SHORT_PERCENT} % full on {}", names.join(", "))
         };
         self.advance(
             facts,

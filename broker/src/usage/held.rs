@@ -14,6 +14,7 @@ use protocol::names;
 use store::{ConsumeQueue, QueueOffset};
 
 use crate::node::Node;
+use crate::state::COPY_QUEUE;
 
 /// Roughly the most messages that are read from each.
 const SAMPLES_MAX: u64 = 256;
@@ -70,7 +71,11 @@ fn read(node: &Node, queue: &ConsumeQueue, at: QueueOffset) -> Option<(String, u
     let unit = queue.unit(at).ok()??;
     let stored = node.group.log.slice(unit.offset, unit.size).ok()?;
     let view = message::parse(&stored).ok()?;
-    let topic =
-        view.property(properties::REAL_TOPIC).filter(|topic| node.group.tables().topic(topic).is_some());
+    let tables = node.group.tables();
+    let is_timer = queue.topic() == names::TIMER_TOPIC && queue.queue_id() != COPY_QUEUE;
+    let is_wanted = |topic: &&str| {
+        tables.topic(topic).is_some() && !(is_timer && tables.timers().is_cancelled(topic, at.0))
+    };
+    let topic = view.property(properties::REAL_TOPIC).filter(is_wanted);
     Some((topic.unwrap_or(queue.topic()).to_owned(), unit.size))
 }

@@ -25,8 +25,19 @@ const SEARCH_TIMEOUT: Duration = Duration::from_millis(300);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
     pub group: String,
-    /// Whether `skipAccumulatedMessage` releases them. It does not reach broadcasting consumers or lite topics.
-    pub can_skip: bool,
+    pub kind: HolderKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HolderKind {
+    /// Its offsets are behind.
+    Behind,
+    /// It is behind in lite topics, which `skipAccumulatedMessage` does not reach.
+    Lite,
+    /// Its consumers keep their own offsets.
+    Broadcasting,
+    /// It has popped messages, and not acknowledged them.
+    Leasing,
 }
 
 /// The progress of one topic's consumers.
@@ -34,11 +45,17 @@ pub struct Holder {
 pub struct Progress {
     /// The unread offsets of each queue that has messages.
     pub unread: BTreeMap<u32, Range<u64>>,
-    /// The furthest behind comes first.
+    /// The furthest behind comes first. A group may be listed for its offsets and for its leases.
     pub holders: Vec<Holder>,
 }
 
 impl Progress {
+    /// The names of the holders.
+    pub fn groups(holders: &[Holder]) -> Vec<String> {
+        let mut seen = BTreeSet::new();
+        holders.iter().map(|holder| &holder.group).filter(|group| seen.insert(*group)).cloned().collect()
+    }
+
     pub fn unread_messages(&self) -> u64 {
         self.unread.values().map(|offsets| offsets.end - offsets.start).sum()
     }
@@ -49,6 +66,8 @@ pub struct Consumers<'a> {
     node: &'a Node,
     tables: Tables,
     deadline: Duration,
+    /// The number of leases, by topic and group.
+    leases: BTreeMap<String, BTreeMap<String, u64>>,
     /// By parent topic, where the first unread message of its light queues is stored.
     light_bounds: std::cell::OnceCell<BTreeMap<String, CommitlogOffset>>,
 }
@@ -56,7 +75,12 @@ pub struct Consumers<'a> {
 impl<'a> Consumers<'a> {
     pub fn new(node: &'a Node) -> Self {
         let (tables, deadline) = (node.group.tables().clone(), node.monotonic() + SEARCH_TIMEOUT);
-        Self { node, tables, deadline, light_bounds: std::cell::OnceCell::new() }
+        let mut leases = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for (queue, state) in tables.popped_queues().filter(|(_, state)| state.lease_count() > 0) {
+            *leases.entry(queue.topic.clone()).or_default().entry(queue.group.clone()).or_default() +=
+                state.lease_count() as u64;
+        }
+        Self { node, tables, deadline, leases, light_bounds: std::cell::OnceCell::new() }
     }
 
     pub fn progress(&self, topic: &str) -> Progress {
@@ -80,7 +104,13 @@ impl<'a> Consumers<'a> {
         let mut holders: Vec<_> = lags.into_iter().zip(groups).collect();
         let lite_groups = self.tables.lite().parent(topic).into_iter().flat_map(|parent| &parent.groups);
         holders.extend(
-            lite_groups.map(|(name, group)| (group.lag, Holder { group: name.clone(), can_skip: false })),
+            lite_groups
+                .map(|(name, group)| (group.lag, Holder { group: name.clone(), kind: HolderKind::Lite })),
+        );
+        let lessees = self.leases.get(topic).into_iter().flatten();
+        holders.extend(
+            lessees
+                .map(|(group, count)| (*count, Holder { group: group.clone(), kind: HolderKind::Leasing })),
         );
         holders.retain(|(lag, _)| *lag > 0);
         holders.sort_by_key(|(lag, _)| std::cmp::Reverse(*lag));
@@ -90,7 +120,14 @@ impl<'a> Consumers<'a> {
     /// The groups that read the topic's own queues. Tools only look at messages, so theirs do not count.
     fn groups(&self, topic: &str) -> Vec<Holder> {
         let clients = self.node.clients();
-        let stored = self.tables.groups_consuming(topic).filter(|group| self.tables.group(group).is_some());
+        let owner = names::parts_of_pop_retry_topic(topic)
+            .map(|(group, _)| group)
+            .or(names::group_of_retry_topic(topic));
+        let stored = self
+            .tables
+            .groups_consuming(topic)
+            .chain(owner)
+            .filter(|group| self.tables.group(group).is_some());
         let names: BTreeSet<_> = stored.chain(clients.consumers.subscribed_to(topic)).collect();
         let counts = |group: &&str| {
             !names::SYSTEM_GROUPS.contains(group)
@@ -99,7 +136,10 @@ impl<'a> Consumers<'a> {
         };
         let holder = |group: &str| Holder {
             group: group.to_owned(),
-            can_skip: clients.consumers.message_model(group) != Some(MessageModel::Broadcasting),
+            kind: match clients.consumers.message_model(group) {
+                Some(MessageModel::Broadcasting) => HolderKind::Broadcasting,
+                _ => HolderKind::Behind,
+            },
         };
         names.into_iter().filter(counts).map(holder).collect()
     }
@@ -111,7 +151,10 @@ impl<'a> Consumers<'a> {
             .tables
             .pending_reset(group, topic, queue_id)
             .or_else(|| self.tables.consumer_offset(group, topic, queue_id));
-        offset.filter(|_| holder.can_skip).and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0)
+        offset
+            .filter(|_| holder.kind == HolderKind::Behind)
+            .and_then(|offset| u64::try_from(offset).ok())
+            .unwrap_or(0)
     }
 
     /// Where the first unread message of the topic's lite topics or light queues is stored, if it has any.

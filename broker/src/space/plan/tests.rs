@@ -10,7 +10,7 @@ use super::*;
 use crate::node::services::send::headroom::Headroom;
 use crate::node::services::space::ExpiredSegments;
 use crate::space::facts::{Contents, Disk};
-use crate::usage::unread::Holder;
+use crate::usage::unread::{Holder, HolderKind};
 
 const SEGMENT_BYTES: u64 = 1 << 20;
 const MESSAGE_BYTES: u64 = SEGMENT_BYTES / 16;
@@ -96,7 +96,7 @@ impl Model {
                 is_promised: topic.is_promised,
                 outlives_log: topic.is_promised,
                 queues: vec![queue],
-                holders: vec![Holder { group: "g".into(), can_skip: true }],
+                holders: vec![Holder { group: "g".into(), kind: HolderKind::Behind }],
                 ..Topic::default()
             }
         };
@@ -313,4 +313,14 @@ fn a_log_of_pending_messages_is_relocated_only_once_the_disks_are_full() {
     facts.contents.pending_bytes = 88 * SEGMENT_BYTES;
     assert_eq!(plan(&facts).relocate_below, 0);
     assert_eq!(plan(&Facts { is_full: true, ..facts }).relocate_below, SEGMENT_BYTES);
+}
+
+#[test]
+fn a_log_that_other_files_leave_little_room_may_grow_until_it_can_shrink() {
+    let mut model = Model::new(24, 19);
+    for _ in 0..100 {
+        assert!(model.send(0));
+        model.consume(0);
+        model.run_plan();
+    }
 }

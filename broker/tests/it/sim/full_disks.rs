@@ -212,9 +212,10 @@ impl World {
         let topic = names::retry_topic(FILLER);
         let queue_offset = self.serving().await.group.queue_ends(&topic, 0).1;
         let rows = vec![OffsetRow { group: FILLER.into(), topic, queue_id: 0, queue_offset }];
-        let commit = Change::StoreOffsets { rows, now_ms: 1 };
-        self.submit(commit.clone()).await;
+        let commit = Change::StoreOffsets { rows: rows.clone(), now_ms: 1 };
         while fill == Fill::LastByte && self.serving().await.group.submit(commit.clone()).await.is_ok() {}
+        // An operator skips the backlog.
+        self.submit(Change::ResetOffsets { rows, now_ms: 1 }).await;
     }
 
     /// Restarts every broker, so that only what is on disk says where the pinned messages are.

@@ -93,6 +93,7 @@ async fn all_nodes_may_lose_power_at_any_write_of_a_step() {
         let mut fixture = Fixture::start(1).await;
         fixture.send_all(QUIET, 5).await;
         fixture.send_all(FLOOD, 45).await;
+        fixture.consume(FLOOD).await;
         sleep(Duration::from_secs(2)).await;
         for id in 1..=3 {
             let disk = &fixture.cluster.machines[&id].disk;

@@ -384,3 +384,37 @@ async fn dead_letters_raise_an_alarm_before_and_after_they_expire() {
     wait("the warning ends", || !fixture.has_alarm("will soon expire")).await;
     fixture.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn deleting_a_topic_frees_the_space_of_its_timer_messages() {
+    let mut fixture = Fixture::start(1).await;
+    let timer = message("t", "TIMER_DELAY_SEC\u{1}3600\u{2}", 0, LARGE_BYTES, WALL_MS).with("b", FLOOD);
+    while fixture.call(timer.clone()).await.code == ResponseCode::SUCCESS {
+        sleep(Duration::from_millis(20)).await;
+    }
+    fixture.submit(Change::DeleteTopic { topic: FLOOD.into(), now_ms: 1 }).await;
+    fixture.configure(FLOOD, &[]).await;
+    sleep(Duration::from_secs(10)).await;
+    fixture.send_all(QUIET, 60).await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_advice_names_the_group_that_holds_leases_or_retries() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.send_until_refused(QUIET).await;
+    for _ in 0..fixture.quiet.len() {
+        fixture.call(super::limits::pop_first(3_600_000)).await;
+    }
+    let advice = "popped but not acknowledged: readers; add space, let them do so, or give the messages up with `trireme admin deleteSubGroup";
+    wait("the advice for leases", || fixture.has_alarm(advice)).await;
+    fixture.stop().await;
+
+    let (mut fixture, retries) = (Fixture::start(1).await, "%RETRY%readers");
+    fixture.configure(retries, &[]).await;
+    for _ in 0..500 {
+        drop(fixture.send(retries, LARGE_BYTES).await);
+    }
+    wait("the advice", || fixture.has_alarm("skipAccumulatedMessage -g readers -t '%RETRY%readers'")).await;
+    fixture.stop().await;
+}

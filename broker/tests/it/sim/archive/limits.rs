@@ -22,7 +22,7 @@ fn by_id(offset: i64) -> Command {
     Command::request(RequestCode::VIEW_MESSAGE_BY_ID).with("offset", offset)
 }
 
-fn pop_first(invisible_ms: i64) -> Command {
+pub(super) fn pop_first(invisible_ms: i64) -> Command {
     let (consumer_group, topic) = (GROUP.into(), QUIET.into());
     let pop = PopRequest { consumer_group, topic, max_msg_nums: 1, invisible_ms, ..PopRequest::default() };
     Command::request(RequestCode::POP_MESSAGE).with_header(&pop)
