@@ -50,7 +50,7 @@ fn describe(facts: &Facts, topic: &Topic) -> String {
     let (leasing, behind): (Vec<_>, Vec<_>) =
         topic.holders.iter().cloned().partition(|holder| holder.kind == HolderKind::Leasing);
     let (holds, remedy) = match (leasing.first(), behind.first()) {
-        (Some(first), _) if is_most(topic.leased_bytes) => (
+        (Some(first), _) if 3 * topic.leased_bytes > topic.held_bytes() => (
             format!(
                 "messages that these consumer groups have popped but not acknowledged: {}",
                 list(&leasing)

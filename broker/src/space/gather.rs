@@ -231,7 +231,6 @@ fn contents(node: &Node, next: Option<u64>, is_short: bool) -> io::Result<Conten
         let own_bytes = *own.get(&size.name).unwrap_or(&0);
         let leased_bytes = *backlogs.get(&size.name).unwrap_or(&0);
         let mut topic = Topic {
-            leased_bytes,
             logged_bytes: own_bytes - size.archived_bytes,
             archived_bytes: size.archived_bytes,
             pending_bytes: (size.bytes - own_bytes).min(pending_bytes).max(leased_bytes),
@@ -248,6 +247,8 @@ fn contents(node: &Node, next: Option<u64>, is_short: bool) -> io::Result<Conten
                     .queues
                     .extend(unread.map(|unread| measure_queue(&queue, unread.start, next)).transpose()?);
             }
+            // Archived messages pin nothing, so their leases are no backlog.
+            topic.leased_bytes = leased_bytes.max(progress.leases * (own_bytes / size.messages.max(1)));
             topic.holders = progress.holders;
         }
         topics.push(topic);

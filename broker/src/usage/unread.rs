@@ -45,6 +45,8 @@ pub enum HolderKind {
 pub struct Progress {
     /// The unread offsets of each queue that has messages.
     pub unread: BTreeMap<u32, Range<u64>>,
+    /// The most messages that one group has popped and not acknowledged.
+    pub leases: u64,
     /// The furthest behind comes first. A group may be listed for its offsets and for its leases.
     pub holders: Vec<Holder>,
 }
@@ -66,8 +68,8 @@ pub struct Consumers<'a> {
     node: &'a Node,
     tables: Tables,
     deadline: Duration,
-    /// The number of leases, by topic and group.
-    leases: BTreeMap<String, BTreeMap<String, u64>>,
+    /// The first leased offset and the number of leases: by topic, and then by group and queue id.
+    leases: BTreeMap<String, BTreeMap<(String, u32), (u64, u64)>>,
     /// By parent topic, where the first unread message of its light queues is stored.
     light_bounds: std::cell::OnceCell<BTreeMap<String, CommitlogOffset>>,
 }
@@ -76,9 +78,14 @@ impl<'a> Consumers<'a> {
     pub fn new(node: &'a Node) -> Self {
         let (tables, deadline) = (node.group.tables().clone(), node.monotonic() + SEARCH_TIMEOUT);
         let mut leases = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for (queue, state) in tables.popped_queues().filter(|(_, state)| state.lease_count() > 0) {
-            *leases.entry(queue.topic.clone()).or_default().entry(queue.group.clone()).or_default() +=
-                state.lease_count() as u64;
+        for (queue, state) in tables.popped_queues() {
+            // Those below the queue's start have been relocated.
+            let min = || node.group.queue_ends(&queue.topic, queue.queue_id).0;
+            let Some(min) = (state.lease_count() > 0).then(min) else { continue };
+            let first =
+                state.leased_offsets().find(|offset| *offset >= min).map_or(u64::MAX, |first| first as u64);
+            let key = (queue.group.clone(), queue.queue_id as u32);
+            leases.entry(queue.topic.clone()).or_default().insert(key, (first, state.lease_count() as u64));
         }
         Self { node, tables, deadline, leases, light_bounds: std::cell::OnceCell::new() }
     }
@@ -98,6 +105,16 @@ impl<'a> Consumers<'a> {
             for (holder, lag) in groups.iter().zip(&mut lags) {
                 let position = self.position(holder, &queue).max(min).min(max);
                 (first, *lag) = (first.min(position), *lag + max - position);
+                // Leased messages are relocated before a cut, unless the copies would take more space than it frees.
+                let leases = self
+                    .leases
+                    .get(topic)
+                    .and_then(|leases| leases.get(&(holder.group.clone(), queue.queue_id())));
+                if let Some((leased, _)) =
+                    leases.filter(|(leased, count)| 2 * count > position.saturating_sub(*leased))
+                {
+                    first = first.min(*leased).max(min);
+                }
             }
             unread.extend((min < max).then_some((queue.queue_id(), first..max)));
         }
@@ -107,14 +124,17 @@ impl<'a> Consumers<'a> {
             lite_groups
                 .map(|(name, group)| (group.lag, Holder { group: name.clone(), kind: HolderKind::Lite })),
         );
-        let lessees = self.leases.get(topic).into_iter().flatten();
+        let mut lessees = BTreeMap::<_, u64>::new();
+        for ((group, _), (_, count)) in self.leases.get(topic).into_iter().flatten() {
+            *lessees.entry(group.clone()).or_default() += count;
+        }
+        let leases = lessees.values().copied().max().unwrap_or(0);
         holders.extend(
-            lessees
-                .map(|(group, count)| (*count, Holder { group: group.clone(), kind: HolderKind::Leasing })),
+            lessees.into_iter().map(|(group, count)| (count, Holder { group, kind: HolderKind::Leasing })),
         );
         holders.retain(|(lag, _)| *lag > 0);
         holders.sort_by_key(|(lag, _)| std::cmp::Reverse(*lag));
-        Progress { unread, holders: holders.into_iter().map(|(_, holder)| holder).collect() }
+        Progress { unread, leases, holders: holders.into_iter().map(|(_, holder)| holder).collect() }
     }
 
     /// The groups that read the topic's own queues. Tools only look at messages, so theirs do not count.
@@ -144,7 +164,7 @@ impl<'a> Consumers<'a> {
         names.into_iter().filter(counts).map(holder).collect()
     }
 
-    /// Where the group will continue. A leased message below that is relocated before its queue is cut.
+    /// Where the group will continue.
     fn position(&self, holder: &Holder, queue: &ConsumeQueue) -> u64 {
         let (group, topic, queue_id) = (&holder.group, queue.topic(), queue.queue_id() as i32);
         let offset = self
