@@ -63,13 +63,15 @@ impl Progress {
     }
 }
 
+/// The first leased offset and the number of leases, by group and queue id.
+type TopicLeases = BTreeMap<(String, u32), (u64, u64)>;
+
 /// A view of the consumers at one moment.
 pub struct Consumers<'a> {
     node: &'a Node,
     tables: Tables,
     deadline: Duration,
-    /// The first leased offset and the number of leases: by topic, and then by group and queue id.
-    leases: BTreeMap<String, BTreeMap<(String, u32), (u64, u64)>>,
+    leases: BTreeMap<String, TopicLeases>,
     /// By parent topic, where the first unread message of its light queues is stored.
     light_bounds: std::cell::OnceCell<BTreeMap<String, CommitlogOffset>>,
 }
