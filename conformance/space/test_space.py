@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import time
 
 import pytest
 from bucket.steps import BODY_BYTES, DISK_BYTES, QUEUES, SETTINGS, TIMEOUT_S, TOPIC, body_of, limit_disks
@@ -17,6 +18,8 @@ GROUPS = ["push", "push-pop", "grpc"]
 DISK_MESSAGES = DISK_BYTES // BODY_BYTES
 # How far the slowest consumer may be behind, and still count as keeping up.
 LAG_MAX = DISK_MESSAGES // 4
+# Archiving the log frees a little space, so the first refusals do not last.
+SETTLE_S = 5
 
 
 @pytest.fixture
@@ -83,10 +86,13 @@ def keep_busy(cluster, consumers, numbers):
 
 
 def fill(cluster):
-    """Sends until a refusal names what holds the space. Returns the number of messages, and that refusal."""
-    address, count = cluster.leader().remoting, 0
-    while "holds" not in (refusal := try_send(address, count) or ""):
-        count += not refusal
+    """Sends until a refusal lasts. Returns the number of messages, and that refusal."""
+    address, count, accepted_at = cluster.leader().remoting, 0, time.monotonic()
+    while not (refusal := try_send(address, count)) or time.monotonic() < accepted_at + SETTLE_S:
+        if refusal:
+            time.sleep(0.1)
+        else:
+            count, accepted_at = count + 1, time.monotonic()
         assert count < DISK_MESSAGES
     return count, refusal
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use protocol::ResponseCode as code;
 use protocol::command::usage::{GetUsage, UpdateUserAttributes, Usage};
 
-use super::unread::{Consumers, Progress};
+use super::unread::Consumers;
 use super::{expiry, quotas, topics};
 use crate::access::users;
 use crate::housekeeping::disk::fullest_space;
@@ -61,7 +61,7 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     for topic in &mut topics {
         let progress = consumers.progress(&topic.name);
         topic.unread_messages = Some(progress.unread_messages());
-        topic.unread_by = Progress::groups(&progress.holders);
+        topic.unread_by = progress.groups();
         let pair = |key| Some(format!("{key}={}", attributes_of(&topic.name)?.get(key)?));
         topic.retention = [TIME_ATTRIBUTE, SIZE_ATTRIBUTE, RESERVE_ATTRIBUTE]
             .into_iter()

@@ -53,9 +53,9 @@ pub struct Progress {
 
 impl Progress {
     /// The names of the holders.
-    pub fn groups(holders: &[Holder]) -> Vec<String> {
+    pub fn groups(&self) -> Vec<String> {
         let mut seen = BTreeSet::new();
-        holders.iter().map(|holder| &holder.group).filter(|group| seen.insert(*group)).cloned().collect()
+        self.holders.iter().map(|holder| &holder.group).filter(|group| seen.insert(*group)).cloned().collect()
     }
 
     pub fn unread_messages(&self) -> u64 {
