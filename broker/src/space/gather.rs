@@ -247,7 +247,7 @@ fn contents(node: &Node, next: Option<u64>, is_short: bool) -> io::Result<Conten
                     .queues
                     .extend(unread.map(|unread| measure_queue(&queue, unread.start, next)).transpose()?);
             }
-            // Archived messages pin nothing, so their leases are no backlog.
+            // Archived messages pin nothing, so their leases are not a backlog.
             topic.leased_bytes = leased_bytes.max(progress.leases * (own_bytes / size.messages.max(1)));
             topic.holders = progress.holders;
         }
