@@ -34,6 +34,8 @@ const FAR_BYTES: u64 = 4 << 30;
 const SMALL_SEGMENT_BYTES: u64 = 128 << 20;
 /// Roughly how much a pending message grows when it is relocated or delivered.
 const GROWTH_BYTES: u64 = 192;
+/// Room for the headers of the relocations' entries, and for an operator's commands before them.
+const SLACK_BYTES: u64 = 4 << 10;
 
 /// Watches the disks and relocates messages that pin old segments, until shutdown. A fast producer fills a
 /// disk in seconds.
@@ -126,7 +128,7 @@ async fn release_bytes(node: &Arc<Node>, available_bytes: u64) -> u64 {
         return 0;
     }
     let segment_bytes = node.config.storage.segment_bytes;
-    let growth = GROWTH_BYTES * backlogs.iter().map(|backlog| backlog.count).sum::<u64>();
+    let growth = SLACK_BYTES + GROWTH_BYTES * backlogs.iter().map(|backlog| backlog.count).sum::<u64>();
     if available_bytes >= segment_bytes + growth && node.group.log.remaining_capacity().is_none() {
         return segment_bytes + growth;
     }

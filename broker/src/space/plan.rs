@@ -166,7 +166,10 @@ impl Plan {
             return;
         }
         self.is_freeing |= starts_consumed || (is_pinned && gain >= facts.segment_bytes);
-        self.cut(&victims, |queue| queue.next_segment_from);
+        // The reserve of a full disk may be just enough for the relocations, so nothing is written before them.
+        if !is_pinned {
+            self.cut(&victims, |queue| queue.next_segment_from);
+        }
         (self.relocate_timers_below, self.relocate_below) = (self.relocate_timers_below.max(next), next);
         let names: Vec<_> = facts.short_disks(0).into_iter().map(node_name).collect();
         let reason = if names.is_empty() {

@@ -20,6 +20,8 @@ use crate::state::light_queues::Span;
 
 /// The time for finding the first unread messages of light queues and lite topics.
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(300);
+/// This many leases, one batch of a pop, are always worth relocating.
+const FEW_LEASES: u64 = 32;
 
 /// The consumer group that holds a topic's unread messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,9 +114,9 @@ impl<'a> Consumers<'a> {
                     .leases
                     .get(topic)
                     .and_then(|leases| leases.get(&(holder.group.clone(), queue.queue_id())));
-                if let Some((leased, _)) =
-                    leases.filter(|(leased, count)| 2 * count > position.saturating_sub(*leased))
-                {
+                if let Some((leased, _)) = leases.filter(|(leased, count)| {
+                    *count > FEW_LEASES && 2 * count > position.saturating_sub(*leased)
+                }) {
                     first = first.min(*leased).max(min);
                 }
             }
