@@ -1,4 +1,4 @@
-//! How far each queue has been consumed, and by whom not. Everything here may block on the disk.
+//! Consumer progress: each queue's unread messages, and the groups that hold them. Everything here may block on the disk.
 //!
 //! A message is consumed once every consumer group of its topic has committed an offset beyond it. A topic's groups are
 //! those that exist and have an offset in it, and those that subscribe to it now. Whatever is unknown is unread.
@@ -96,7 +96,8 @@ impl<'a> Consumers<'a> {
 
     pub fn progress(&self, topic: &str) -> Progress {
         let (groups, light) = (self.groups(topic), self.light_bound(topic));
-        let has_readers = !groups.is_empty() || light.is_some() || is_disposable(topic);
+        let has_readers =
+            !groups.is_empty() || light.is_some() || is_disposable(topic, &self.node.config.identity.cluster);
         let is_known = has_readers && view::is_complete(self.node);
         let (mut unread, mut lags) = (BTreeMap::new(), vec![0; groups.len()]);
         for queue in self.node.group.queues_of(topic) {
@@ -238,7 +239,20 @@ impl<'a> Consumers<'a> {
 }
 
 /// Whether the topic's messages are records of something that has happened, which nobody need read.
-fn is_disposable(topic: &str) -> bool {
+fn is_disposable(topic: &str, cluster: &str) -> bool {
     [names::TRACE_TOPIC, names::OFFSET_MOVED_EVENT, names::OP_HALF_TOPIC].contains(&topic)
-        || topic.ends_with(names::REPLY_TOPIC_SUFFIX)
+        || topic == names::reply_topic(cluster)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_clusters_own_reply_topic_needs_no_reader() {
+        assert_eq!(
+            ["C_REPLY_TOPIC", "ORDER_REPLY_TOPIC"].map(|topic| is_disposable(topic, "C")),
+            [true, false]
+        );
+    }
 }
