@@ -152,7 +152,7 @@ async fn a_full_follower_that_missed_a_deletion_makes_room_when_the_quorum_needs
     }
     client.store_offset(&addr, &queue, 200, REQUEST_TIMEOUT).await.unwrap();
     cluster.wait_until_idle().await;
-    cluster.kill(full).await.unwrap();
+    cluster.stop(full).await.unwrap();
     cluster.fill_disk(full).unwrap();
     eventually("a deletion", RECOVERY_TIMEOUT, async || {
         send().await;

@@ -374,32 +374,35 @@ impl KeyIndex {
         Ok(())
     }
 
-    /// Drops the keys at or after `end`, so that they can be replayed.
+    /// Drops the keys at or after `end`, so that they can be replayed. It only deletes files, so it works on a full disk.
+    /// The earlier keys of those files stay in memory until the next flush.
     ///
     /// # Errors
     /// If the disk fails.
     pub fn truncate_to(&self, end: CommitlogOffset) -> io::Result<()> {
         let _file_lock = self.file_lock.lock();
         self.write_full()?;
-        {
+        let obsolete = {
             let mut state = self.state.lock();
+            let mut obsolete = std::mem::take(&mut state.replaced);
+            let part = state.part.take_if(|part| part.header.last_offset >= end || part.header.covered > end);
+            obsolete.extend(part.map(|part| part.path().to_path_buf()));
+            let flushed = state.newest.len() - state.unwritten;
             state.newest.retain(|entry| entry.offset < end);
             while let Some(run) = state.runs.pop_if(|run| run.header.last_offset >= end) {
                 state.newest =
                     run.entries(&*self.disk)?.into_iter().filter(|entry| entry.offset < end).collect();
                 state.newest.sort_by_key(|entry| entry.offset);
-                state.replaced.push(run.path().to_path_buf());
+                obsolete.push(run.path().to_path_buf());
             }
-            // The surviving keys are written to a new file before their old files are deleted.
             state.unsynced_runs = state.unsynced_runs.min(state.runs.len());
-            if let Some(part) = state.part.take() {
-                state.replaced.push(part.path().to_path_buf());
-            }
-            state.unwritten = state.newest.len();
+            state.unwritten = state.newest.len() - if state.part.is_some() { flushed } else { 0 };
             state.covered = state.covered.min(end);
             state.refresh_last();
-        }
-        self.flush_locked()
+            obsolete
+        };
+        obsolete.iter().try_for_each(|path| self.disk.remove_file(path))?;
+        self.disk.sync_dir(&self.dir)
     }
 
     /// Drops the runs that are entirely below `min`.

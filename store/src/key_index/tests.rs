@@ -70,12 +70,35 @@ fn index_matches_the_model_across_restarts_and_truncations() {
             index.truncate_to(CommitlogOffset(cut)).unwrap();
             model.retain(|(_, offset, _)| *offset < cut);
             offset = cut - 100;
+            index.flush().unwrap();
             disk = disk.crash(round);
             index = KeyIndex::open(Arc::new(disk.clone()), "/i").unwrap();
             check(&index, &model, &mut rng);
         }
     }
     assert!(disk.list(std::path::Path::new("/i")).unwrap().len() > 3);
+}
+
+#[test]
+fn a_full_disk_does_not_prevent_a_truncation() {
+    // Within a full run, within the partial one, and beyond the last key.
+    for end in [50, 120, 200] {
+        let disk = SimDisk::new();
+        let open = |disk: &SimDisk| KeyIndex::open_with(Arc::new(disk.clone()), "/i".into(), 100).unwrap();
+        let keys = |index: &KeyIndex| index.query("T", "k", usize::MAX, 0, u64::MAX).unwrap().len() as u64;
+        let index = open(&disk);
+        for n in 0..150 {
+            index.put("T", "k", CommitlogOffset(n), n);
+            index.advance_covered(CommitlogOffset(n + 1));
+        }
+        index.flush().unwrap();
+        disk.set_capacity(Some(0));
+        let index = open(&disk);
+        index.truncate_to(CommitlogOffset(end)).unwrap();
+        assert_eq!(keys(&index), end.min(150));
+        let crashed = open(&disk.crash(end));
+        assert!(keys(&crashed) <= end && keys(&crashed) == crashed.covered().0);
+    }
 }
 
 #[test]
