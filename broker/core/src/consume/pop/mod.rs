@@ -146,7 +146,9 @@ pub async fn wait_for_messages(
         if node.group.serving_term().is_none() {
             return Err(PopError::NotLeader);
         }
-        if has_messages(node, pops, params) {
+        let (queues, retry) = queues_to_scan(node, params, false);
+        let is_due_in_place = |queue| !params.is_order && in_place::next(node, pops, queue).is_some();
+        if has_messages(node, pops, params) || queues.iter().chain(&retry).any(is_due_in_place) {
             return Ok(true);
         }
         let remaining = deadline.saturating_sub(node.monotonic());

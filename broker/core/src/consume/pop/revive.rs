@@ -43,8 +43,6 @@ use crate::schedule::due::{Freshness, Turns};
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long to wait before retrying after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How often the leases that wait for redelivery in place get another chance of a copy.
-const ROOM_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of lease ranges that are revived concurrently.
 const IN_FLIGHT_MAX: usize = 64;
 /// Once their copies have this size, the rest wait for the next round.
@@ -85,7 +83,7 @@ pub async fn revive(
 ) {
     let expiries = Expiries::default();
     let tracking = async {
-        let (mut freshness, mut room_at) = (Freshness::default(), Duration::ZERO);
+        let mut freshness = Freshness::default();
         loop {
             let now = freshness.read(&node);
             {
@@ -95,8 +93,8 @@ pub async fn revive(
                         expiries.add(leased, now);
                     }
                 }
-                if now.monotonic >= room_at {
-                    room_at = now.monotonic + ROOM_INTERVAL;
+                // No pop can take a lease over while it waits for its copy.
+                if !is_room_scarce(&node) {
                     for range in std::mem::take(&mut *pops.uncopied.lock()).into_values().flatten() {
                         expiries.schedule(range, now.monotonic);
                     }
@@ -328,12 +326,17 @@ fn copy_expired(node: &Node, expired: &ExpiringRange, lane: Lane, budget: &mut u
     RetryCopies { proposals, needs_retry, is_unfinished, has_archived, lacks_room }
 }
 
+fn is_room_scarce(node: &Node) -> bool {
+    node.group.is_disk_full() || node.services.headroom.is_near()
+}
+
 /// A copy counts toward the headroom share of the topic that holds the original. One that cannot be found needs no room.
 fn has_room_for_copy(node: &Node, queue: &PoppedQueue, offset: i64) -> bool {
     let location = || locate(&node.group, &queue.topic, queue.queue_id as u32, offset as u64).ok().flatten();
-    let is_full = node.group.is_disk_full();
-    !(is_full || node.services.headroom.is_near())
-        || location().is_none_or(|at| !is_full && node.take_headroom(&queue.topic, at.unit.size.into()))
+    !is_room_scarce(node)
+        || location().is_none_or(|at| {
+            !node.group.is_disk_full() && node.take_headroom(&queue.topic, at.unit.size.into())
+        })
 }
 
 /// Whether reading a leased message may need the archive. Does no I/O.

@@ -17,6 +17,7 @@ use tracing::{info, warn};
 use super::bucket::objects;
 use super::transfer;
 use crate::node::Node;
+use crate::storage::log::log_start::wait_for_change;
 use crate::storage::log::scrub::{PAUSE, pause_after};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -26,9 +27,16 @@ const FOOTERS_IN_FLIGHT: usize = 32;
 
 pub(super) async fn run(node: &Arc<Node>) {
     let (mut seen, mut due, log_limit) = (None, Duration::ZERO, LogLimit::default());
+    let (mut views, mut version) = (node.group.raft.views(), 0);
+    let read_version = || node.group.tables().archive().next_change().version;
     loop {
-        node.timer.tick(POLL_INTERVAL).await;
-        let version = node.group.tables().archive().next_change().version;
+        tokio::select! {
+            biased;
+            () = node.timer.tick(POLL_INTERVAL) => {}
+            // The leader admits sends into the space of an obsolete part.
+            () = wait_for_change(&mut views, || read_version() != version), if is_short(node) => {}
+        }
+        version = read_version();
         let is_caught_up = node.group.is_caught_up();
         let current = (version, is_caught_up, node.group.archive.is_complete(), needs_spare(node));
         if (seen.replace(current) == Some(current) && node.monotonic() < due)
@@ -44,6 +52,10 @@ pub(super) async fn run(node: &Arc<Node>) {
         node.services.archiver.has_fetched.fetch_or(is_caught_up, Ordering::Relaxed);
         due = node.monotonic() + RETRY_INTERVAL;
     }
+}
+
+fn is_short(node: &Node) -> bool {
+    node.group.reserve.is_short(node.group.log_start())
 }
 
 /// A group that has never had a segment to delete is spared the space.

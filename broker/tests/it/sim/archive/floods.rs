@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker::testing::{Change, OffsetRow, topic_sizes};
 use platform::{Disk, OpenMode};
-use protocol::ResponseCode;
+use protocol::{Command, RequestCode, ResponseCode};
 use serde_json::json;
 use simulator::{SEGMENT_BYTES, Stop, WALL_MS};
 use tokio::time::sleep;
@@ -161,6 +161,11 @@ async fn popped_messages_are_redelivered_without_copies_while_there_is_no_room()
         let mut unread = fixture.quiet.clone();
         for round in 0..5 {
             let mut delivered = 0;
+            // A gRPC consumer pops only after this.
+            let notice =
+                Command::request(RequestCode::NOTIFICATION).with("consumerGroup", GROUP).with("topic", QUIET);
+            let notice = fixture.call(notice.with("queueId", -1).with("pollTime", 0)).await;
+            assert!(round >= 2 || notice.ext.get("hasMsg") == Some("true"), "round {round}: {notice:?}");
             while delivered < unread.len() {
                 let popped = fixture.call(super::limits::pop_first(20_000)).await;
                 let Some((view, receipt)) = requests::parse_pop(&popped).unwrap().pop() else { break };
@@ -551,9 +556,7 @@ async fn the_advice_names_the_group_that_holds_leases_or_retries() {
     }
     let advice = "popped but not acknowledged: readers; add space, let them do so, or give the messages up with `trireme admin skipAccumulatedMessage";
     wait("the advice for leases", || fixture.has_alarm(advice)).await;
-    let give_up = protocol::Command::request(protocol::RequestCode::GIVE_UP_LEASES)
-        .with("topic", QUIET)
-        .with("group", GROUP);
+    let give_up = Command::request(RequestCode::GIVE_UP_LEASES).with("topic", QUIET).with("group", GROUP);
     assert_eq!(fixture.call(give_up).await.code, ResponseCode::SUCCESS);
     fixture.quiet.clear();
     sleep(Duration::from_secs(20)).await;
