@@ -307,6 +307,20 @@ fn a_topic_whose_consumers_keep_up_goes_on_beside_a_blocked_flood() {
 }
 
 #[test]
+fn a_small_topic_is_spared_unless_its_messages_keep_the_log_in_the_headroom() {
+    for is_spared in [true, false] {
+        let mut model = Model::new(1_000, 0);
+        model.append(0, 3 * 16);
+        let headroom = model.facts.headroom().unwrap();
+        let end = headroom.start - u64::from(is_spared) * SEGMENT_BYTES;
+        model.append(1, (end - model.facts.log.end).div_ceil(MESSAGE_BYTES));
+        model.consume(0);
+        model.consume(1);
+        assert_eq!(victims(&model.snapshot()).iter().all(|topic| topic.name != "a"), is_spared);
+    }
+}
+
+#[test]
 fn a_log_of_pending_messages_is_relocated_only_once_the_disks_are_full() {
     let mut facts = Model::new(100, 0).facts;
     facts.log.end = 90 * SEGMENT_BYTES;
