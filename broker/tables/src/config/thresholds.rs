@@ -57,6 +57,11 @@ pub fn retry_bytes(segment_bytes: u64) -> u64 {
     segment_bytes / 8
 }
 
+/// How much of the archive's popped messages one deletion may copy while space is short. What it frees returns only later.
+pub fn archived_lease_bytes(segment_bytes: u64) -> u64 {
+    segment_bytes / 4
+}
+
 /// Fewer bytes than this are not worth any work, and are not the cause of a shortage.
 pub fn worthwhile_bytes(segment_bytes: u64) -> u64 {
     segment_bytes / 4

@@ -326,17 +326,23 @@ fn copy_expired(node: &Node, expired: &ExpiringRange, lane: Lane, budget: &mut u
     RetryCopies { proposals, needs_retry, is_unfinished, has_archived, lacks_room }
 }
 
+/// Whether the disks are full, or may be for all that a new leader knows.
+fn may_be_full(node: &Node) -> bool {
+    let group = &node.group;
+    group.is_disk_full()
+        || (group.reserve.is_short(group.log.ends().min) && !node.services.headroom.is_placed())
+}
+
 fn is_room_scarce(node: &Node) -> bool {
-    node.group.is_disk_full() || node.services.headroom.is_near()
+    may_be_full(node) || node.services.headroom.is_near()
 }
 
 /// A copy counts toward the headroom share of the topic that holds the original. One that cannot be found needs no room.
 fn has_room_for_copy(node: &Node, queue: &PoppedQueue, offset: i64) -> bool {
     let location = || locate(&node.group, &queue.topic, queue.queue_id as u32, offset as u64).ok().flatten();
     !is_room_scarce(node)
-        || location().is_none_or(|at| {
-            !node.group.is_disk_full() && node.take_headroom(&queue.topic, at.unit.size.into())
-        })
+        || location()
+            .is_none_or(|at| !may_be_full(node) && node.take_headroom(&queue.topic, at.unit.size.into()))
 }
 
 /// Whether reading a leased message may need the archive. Does no I/O.

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
+use broker_tables::config::thresholds;
 use broker_tables::state::Tables;
 use broker_tables::state::archive::{ByQueue, ExpireMessages, rows};
 
@@ -24,16 +26,25 @@ pub async fn cut(writer: &Writer, mut starts: ByQueue<u64>, is_forced: bool) -> 
         return Ok(());
     }
     let tables = node.group.tables().clone();
+    // The reserve covers the leases in one segment of the log, but not those in the archive.
+    let budget = AtomicI64::new(thresholds::archived_lease_bytes(node.group.log.segment_bytes()) as i64);
+    let take_room = || {
+        let bytes = node.group.release_batch_bytes();
+        budget.fetch_sub(bytes as i64, Ordering::Relaxed) > 0 && node.group.admits_retry(bytes)
+    };
     // A lease that cannot be copied holds back only its own queue.
     let mut relocated = Ok(());
     for ((topic, queue_id), offsets) in leases_below(&tables, &starts, false) {
+        let logged_from = node.group.queues.get(&topic, queue_id).map_or(0, |queue| queue.min_in_log().0);
+        let needs_room = is_forced && offsets.first().is_some_and(|first| *first < logged_from);
         let pinned = PinnedQueue { topic: topic.clone(), queue_id, offsets: offsets.into_iter().collect() };
-        if let Err(error) = relocate::copy(node, writer.term, pinned, || true).await {
-            relocated = Err(io::Error::new(
-                error.kind(),
-                format!("a popped message holds back queue {queue_id} of {topic}: {error}"),
-            ));
-        }
+        let error = match relocate::copy(node, writer.term, pinned, || !needs_room || take_room()).await {
+            Ok(true) => continue,
+            Ok(false) => io::Error::other("there is no room to copy it yet"),
+            Err(error) => error,
+        };
+        let text = format!("a popped message holds back queue {queue_id} of {topic}: {error}");
+        relocated = Err(io::Error::new(error.kind(), text));
     }
     let tables = node.group.tables().clone();
     for ((topic, queue_id), offsets) in leases_below(&tables, &starts, !is_forced) {

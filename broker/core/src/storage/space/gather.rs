@@ -198,7 +198,7 @@ fn copied_by_learners(view: &View) -> Option<u64> {
     view.peers.iter().filter(is_copying).map(|peer| peer.matched_index.unwrap_or(0)).min()
 }
 
-/// Estimates each topic's bytes from the offset `from` on.
+/// Estimates each topic's bytes from the offset `from` on, including the copies of its popped messages.
 fn recent_bytes(node: &Node, from: CommitlogOffset) -> io::Result<Shares> {
     let mut shares = Shares::new();
     for usage in topics::measure(node)? {
@@ -206,7 +206,10 @@ fn recent_bytes(node: &Node, from: CommitlogOffset) -> io::Result<Shares> {
         for queue in node.group.queues_of(&usage.name) {
             count += queue.max().0.saturating_sub(queue.in_log_below(from)?.end);
         }
-        shares.extend((count > 0).then(|| (usage.name, count * (usage.bytes / usage.messages.max(1)))));
+        if count > 0 {
+            let topic = names::parts_of_pop_retry_topic(&usage.name).map_or(&*usage.name, |(_, topic)| topic);
+            *shares.entry(topic.to_owned()).or_default() += count * (usage.bytes / usage.messages.max(1));
+        }
     }
     Ok(shares)
 }

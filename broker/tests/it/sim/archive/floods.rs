@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::testing::{Change, OffsetRow, topic_sizes};
+use broker::testing::{Change, Node, OffsetRow, topic_sizes};
 use platform::{Disk, OpenMode};
 use protocol::{Command, RequestCode, ResponseCode};
 use serde_json::json;
@@ -161,7 +161,6 @@ async fn popped_messages_are_redelivered_without_copies_while_there_is_no_room()
         let mut unread = fixture.quiet.clone();
         for round in 0..5 {
             let mut delivered = 0;
-            // A gRPC consumer pops only after this.
             let notice =
                 Command::request(RequestCode::NOTIFICATION).with("consumerGroup", GROUP).with("topic", QUIET);
             let notice = fixture.call(notice.with("queueId", -1).with("pollTime", 0)).await;
@@ -185,6 +184,50 @@ async fn popped_messages_are_redelivered_without_copies_while_there_is_no_room()
         fixture.send_all(QUIET, if is_full { 0 } else { 15 }).await;
         fixture.stop().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_copies_no_expired_leases_of_a_refused_topic() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.send_until_refused(QUIET).await;
+    let retries = |node: &Node| node.group.queue_ends("%RETRY%readers+quiet", 0).1;
+    for _ in 0..100 {
+        fixture.call(super::limits::pop_first(20_000)).await;
+    }
+    sleep(Duration::from_secs(25)).await;
+    let leader = fixture.leader().await;
+    let (id, before) = (leader.group.node_id(), retries(leader));
+    fixture.cluster.stop(id, Stop::Kill).await;
+    sleep(Duration::from_secs(10)).await;
+    let copied = retries(fixture.leader().await) - before;
+    assert!(copied < 8, "{copied} copies");
+    assert_eq!(fixture.call(super::limits::pop_first(20_000)).await.code, ResponseCode::SUCCESS);
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_is_not_used_up_by_copies_of_archived_leases() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.send_all(QUIET, 150).await;
+    fixture.flood_until(12).await;
+    let mut acks = Vec::new();
+    for _ in 0..150 {
+        let popped = fixture.call(super::limits::pop_first(3_600_000)).await;
+        acks.push(requests::ack(GROUP, &requests::parse_pop(&popped).unwrap()[0].1));
+    }
+    fixture.settle().await;
+    fixture.fill_disks().await;
+    let end = fixture.leader().await.group.log.ends().appended.0;
+    for acks in [&acks[70..], &acks[..70]] {
+        for ack in acks {
+            assert_eq!(fixture.call(ack.clone()).await.code, ResponseCode::SUCCESS);
+        }
+        sleep(Duration::from_secs(2)).await;
+        let leader = fixture.leader().await;
+        assert!(!leader.group.is_disk_full() || leader.group.log.ends().appended.0 < end + 2 * SEGMENT_BYTES);
+    }
+    wait("all disks have room", || fixture.nodes().all(|node| !node.group.is_disk_full())).await;
+    fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]

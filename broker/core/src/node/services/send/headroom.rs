@@ -27,6 +27,7 @@ pub struct Headroom {
 
 #[derive(Default)]
 struct State {
+    is_placed: bool,
     range: Range<u64>,
     /// Where the log will end once the admitted sends are appended.
     admitted_end: u64,
@@ -42,6 +43,11 @@ impl Headroom {
     /// Whether the log is in the headroom, or may soon be.
     pub fn is_near(&self) -> bool {
         self.is_near.load(Ordering::Relaxed)
+    }
+
+    /// Whether a plan of this term has located the headroom.
+    pub fn is_placed(&self) -> bool {
+        self.state.lock().is_placed
     }
 
     /// Whether sends of `bytes` should wait. The log will reach `end`, and then take `stored_bytes` of this node's disk,
@@ -75,6 +81,7 @@ impl Headroom {
         if appended < range.start {
             state.refused_at.clear();
         }
+        state.is_placed = true;
         (state.range, state.paced_from, state.admitted_end) = (range, paced_from, 0);
     }
 
