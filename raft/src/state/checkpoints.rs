@@ -153,8 +153,13 @@ impl Work<Job> for WriterWorker {
     }
 
     fn process(&mut self, jobs: Vec<Job>) {
+        let mut has_succeeded = false;
         for job in jobs {
-            self.write(job);
+            has_succeeded = self.write(job);
+        }
+        // The disk works again, and steady jobs would put off the idle timeout forever.
+        if has_succeeded {
+            self.on_idle();
         }
         self.clear_warning_if_done();
     }
@@ -168,8 +173,10 @@ impl Work<Job> for WriterWorker {
 }
 
 impl WriterWorker {
-    fn write(&mut self, mut job: Job) {
+    /// Returns whether it succeeded.
+    fn write(&mut self, mut job: Job) -> bool {
         let outcome = write(&job, &self.files);
+        let has_succeeded = outcome.is_ok();
         if let Err(error) = &outcome {
             error!(last = %job.state.last, %error, "failed to write a checkpoint; retrying");
             self.warnings.set_checkpoint(Some(format!("checkpoint after {}: {error}", job.state.last)));
@@ -194,6 +201,7 @@ impl WriterWorker {
                 }
             }
         }
+        has_succeeded
     }
 
     fn clear_warning_if_done(&self) {

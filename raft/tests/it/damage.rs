@@ -229,6 +229,29 @@ async fn a_failed_checkpoint_is_reported_and_retried_and_never_partly_used() {
     assert_eq!(group.recorder(1).commands().len(), 32);
 }
 
+#[tokio::test]
+async fn steady_checkpoints_do_not_postpone_the_retry_of_a_failed_one() {
+    let mut group = Group::start(1);
+    group.leader().await;
+    group.shut_down(1).await;
+    let disk = TestDisk::booted(1);
+    group.set_disk(1, disk.clone());
+    group.start_node(1);
+    disk.refuse_checkpoints(true);
+    for n in 0..30 {
+        group.command(&format!("{n} {}", "oar".repeat(20_000))).await;
+    }
+    wait_for("the failure", || group.view(1).checkpoint_error.ok_or("none")).await;
+    disk.refuse_checkpoints(false);
+    let retried = async {
+        while group.view(1).checkpoint_error.is_some() {
+            group.command("more").await;
+            group.node(1).checkpoint_now().await.unwrap();
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(30), retried).await.unwrap();
+}
+
 /// openraft reads the first entries at startup. The node must also shut down cleanly while applying is
 /// blocked.
 #[tokio::test]

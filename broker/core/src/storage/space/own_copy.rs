@@ -75,23 +75,25 @@ async fn make_room(node: &Arc<Node>) -> Result<(), RequestError> {
     if bound <= log.ends().min.max(CommitlogOffset(response.log_start)) {
         return Ok(());
     }
-    match response.stalled {
+    let cause = match response.stalled {
         Some(reason)
             if log.remaining_capacity().is_some()
                 && has_leader_a_full_copy(node, response.log_start).await =>
         {
-            warn!(
-                reason,
-                "no room to append, and the group cannot commit; dropping segments ahead of the log start"
-            );
+            format!("there is no room to append, and the group cannot commit: {reason}")
         }
         Some(reason) => return Err(RequestError::Advance(reason)),
         None if is_forced && shortage::may_drop_alone(node).await => {
-            warn!("this disk is full, but others have room; dropping this node's copy of its oldest segment");
+            "this disk is full, but others have room".to_owned()
         }
         None => return Ok(()),
+    };
+    let min = log.ends().min;
+    log_start::purge(node, bound).await?;
+    if log.ends().min > min {
+        warn!(cause, "dropped this node's copy of its oldest segment");
     }
-    Ok(log_start::purge(node, bound).await?)
+    Ok(())
 }
 
 /// Whether another node leads, and has the log from `start` on. This node's own idea of the start may be out of date.
