@@ -123,8 +123,9 @@ def test_a_blocked_group_loses_nothing_and_recovers_once_its_consumers_catch_up(
 
 def bench(cluster, seconds, *options):
     """Sends through the proxy as fast as a pull consumer keeps up. Fails if a send does."""
-    cluster.run("bench", "-t", "busy", "-q", str(QUEUES), "-s", "16384", "-d", str(seconds), "--warmup", "0", "--readers", "1",
-                "--ack", "pull", "--backlog", "150", *options)
+    output = cluster.run("bench", "-t", "busy", "-q", str(QUEUES), "-s", "16384", "-d", str(seconds), "--warmup", "0", "--readers", "1",
+                         "--ack", "pull", "--backlog", "150", "--json", *options)
+    assert json.loads(output)["sends"]["errors"] == {}
 
 
 def test_many_concurrent_sends_wait_for_space_also_while_the_old_leader_stays_down(cluster):
