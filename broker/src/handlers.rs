@@ -187,6 +187,8 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         }
         // The response to a batch does not report expired receipts, so a retry looks the same.
         code::BATCH_ACK_MESSAGE => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::batch_ack)),
+        // A repeated request finds its messages acknowledged.
+        code::ACK_LEASES => leader_only(Idempotent, CONSUME, async_handler!(pop::ack_leases::ack_leases)),
         code::CHANGE_MESSAGE_INVISIBLETIME => {
             let retry = BySequence(pop::requests::invisible_changed);
             leader_only(retry, CONSUME, async_handler!(pop::requests::change_invisible))

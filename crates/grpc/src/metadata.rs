@@ -40,7 +40,9 @@ impl Metadata {
 
     /// Reads the headers. A malformed one counts as missing.
     pub fn read(headers: &HeaderMap) -> Self {
-        let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+        // A call has about a dozen headers, so a scan is faster than a lookup, which parses and hashes the name.
+        let find = |name: &str| headers.iter().find(|(other, _)| other.as_str() == name);
+        let text = |name| find(name).map(|(_, value)| String::from_utf8_lossy(value.as_bytes()));
         let language = match text("x-mq-language").as_deref() {
             // Only the Node SDK sends this.
             Some("HTTP") => Language::NodeJs,
@@ -55,7 +57,7 @@ impl Metadata {
             timeout: text("grpc-timeout").and_then(|timeout| parse_timeout(&timeout)),
             signature: text("authorization")
                 .and_then(|header| Signature::parse(&header, text("x-mq-date-time").as_deref())),
-            is_forwarded: FORWARDING_HEADERS.into_iter().any(|name| headers.contains_key(name)),
+            is_forwarded: FORWARDING_HEADERS.into_iter().any(|name| find(name).is_some()),
         }
     }
 }

@@ -107,6 +107,9 @@ pub trait Messaging: Send + Sync + 'static {
         incoming: BoxStream<'static, TelemetryCommand>,
     ) -> TelemetryStream;
 
+    /// Called whenever the connection's calls have been polled. Until then, they may collect work that they can share.
+    fn flush(&self) {}
+
     /// Called once, when the connection has closed.
     fn on_close(&self);
 }

@@ -8,6 +8,8 @@ use thiserror::Error;
 /// Above this many fields, duplicates are found by sorting rather than pairwise, so that a header stuffed
 /// with names costs `O(n log n)`.
 const PAIRWISE_FIELDS_MAX: usize = 32;
+/// Most headers fit into this, and so are built without reallocation.
+const USUAL_TEXT_BYTES: usize = 256;
 
 /// The custom header fields of a command, in insertion order and with unique names.
 ///
@@ -249,6 +251,9 @@ impl ExtFields {
     }
 
     fn insert_with(&mut self, name: &str, write: impl FnOnce(&mut String)) {
+        if self.fields.capacity() == 0 {
+            *self = Self::with_capacity(USUAL_TEXT_BYTES);
+        }
         let found = self.find(name);
         let done: Result<(), std::convert::Infallible> = self.push_with(name, |text| {
             write(text);

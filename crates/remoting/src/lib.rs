@@ -34,7 +34,7 @@ pub use client::Client;
 pub use config::{ClientConfig, ServerConfig};
 pub use connection::Connection;
 pub use error::{CallError, NotSent, Unknown};
-pub use local::{LocalConnection, LocalError};
+pub use local::{Handover, LocalConnection, LocalError};
 pub use log_limit::LogLimit;
 pub use reply::{Context, Handler, Reply, Responder};
 pub use server::Server;

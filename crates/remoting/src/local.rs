@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use protocol::Command;
 use tokio::sync::oneshot;
 
@@ -18,6 +19,15 @@ use crate::reply::{Context, Handler, Reply, Responder};
 pub struct LocalConnection {
     connection: Arc<Connection>,
     handler: Arc<dyn Handler>,
+    queued: Mutex<Vec<(Command, Responder)>>,
+}
+
+/// When the handler gets a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handover {
+    Now,
+    /// At the next [`LocalConnection::flush`], together with others, like the requests of one socket read.
+    AtFlush,
 }
 
 /// The reason why a request on a [`LocalConnection`] got no reply.
@@ -44,7 +54,7 @@ impl LocalConnection {
     ) -> Self {
         let connection = Arc::new(Connection::new(peer, local, config.limits()));
         handler.on_open(&connection);
-        Self { connection, handler }
+        Self { connection, handler, queued: Mutex::default() }
     }
 
     /// Sets what to do if the connection is closed for its unread replies. `close` must make the frontend drop them.
@@ -59,12 +69,13 @@ impl LocalConnection {
         &self.connection
     }
 
-    /// Passes `request` to the handler immediately, and returns the future reply. The request counts against the
+    /// Passes `request` to the handler, and returns the future reply. The request counts against the
     /// connection's limits until the handler has replied, even if the future is dropped.
     pub fn call(
         &self,
         mut request: Command,
         context: Context,
+        handover: Handover,
     ) -> impl Future<Output = Result<Reply, LocalError>> + use<> {
         let connection = &self.connection;
         let reply = if !connection.is_open() {
@@ -76,10 +87,21 @@ impl LocalConnection {
             let (sender, receiver) = oneshot::channel();
             let permit = Permit::acquire(&connection.budget, request.body.len());
             let responder = Responder::local(connection, permit, &request, sender, context);
-            self.handler.on_request(connection, request, responder);
+            match handover {
+                Handover::Now => self.handler.on_request(connection, request, responder),
+                Handover::AtFlush => self.queued.lock().push((request, responder)),
+            }
             Ok(receiver)
         };
         async { reply?.await.map_err(|_| LocalError::NoResponse) }
+    }
+
+    /// Passes on the requests that wait for it.
+    pub fn flush(&self) {
+        let requests = std::mem::take(&mut *self.queued.lock());
+        if !requests.is_empty() {
+            self.handler.on_requests(&self.connection, requests);
+        }
     }
 
     /// Waits for the next request that the server sends to its client. Returns `None` once the connection is
@@ -119,8 +141,6 @@ impl Drop for LocalConnection {
 mod tests {
     use std::time::Duration;
 
-    use parking_lot::Mutex;
-
     use super::*;
 
     /// Keeps its requests for the test to answer, and counts open connections.
@@ -154,21 +174,38 @@ mod tests {
     async fn abandoned_requests_count_until_they_are_answered() {
         let keeper = Arc::new(Keeper::default());
         let local = open(&keeper);
-        drop(local.call(Command::request(1), Arc::new(())));
-        let second = local.call(Command::request(2), Arc::new(()));
-        assert_eq!(local.call(Command::request(3), Arc::new(())).await.unwrap_err(), LocalError::Overloaded);
+        drop(local.call(Command::request(1), Arc::new(()), Handover::Now));
+        let second = local.call(Command::request(2), Arc::new(()), Handover::Now);
+        assert_eq!(
+            local.call(Command::request(3), Arc::new(()), Handover::Now).await.unwrap_err(),
+            LocalError::Overloaded
+        );
         let requests = std::mem::take(&mut *keeper.requests.lock()).into_iter();
         Responder::send_all(
             requests.map(|(request, responder)| (responder, Command::response_to(&request, request.code))),
         );
         assert_eq!(second.await.unwrap().head.code, 2);
 
-        let dropped = local.call(Command::request(4), Arc::new(()));
+        let dropped = local.call(Command::request(4), Arc::new(()), Handover::Now);
         keeper.requests.lock().clear();
         assert_eq!(dropped.await.unwrap_err(), LocalError::NoResponse);
         assert_eq!(*keeper.open.lock(), 1);
         drop(local);
         assert_eq!(*keeper.open.lock(), 0);
+    }
+
+    #[test]
+    fn queued_requests_wait_for_a_flush_and_keep_their_order() {
+        let keeper = Arc::new(Keeper::default());
+        let local = open(&keeper);
+        let codes = || keeper.requests.lock().iter().map(|(request, _)| request.code).collect::<Vec<_>>();
+        for code in [1, 2] {
+            drop(local.call(Command::request(code), Arc::new(()), Handover::AtFlush));
+        }
+        assert_eq!(codes(), [0; 0]);
+        local.flush();
+        local.flush();
+        assert_eq!(codes(), [1, 2]);
     }
 
     #[tokio::test]
@@ -184,6 +221,9 @@ mod tests {
         assert_eq!(response.unwrap().code, 9);
         let (next, ()) = tokio::join!(local.next_request(), async { local.connection().displace() });
         assert!(next.is_none());
-        assert_eq!(local.call(Command::request(1), Arc::new(())).await.unwrap_err(), LocalError::Closed);
+        assert_eq!(
+            local.call(Command::request(1), Arc::new(()), Handover::Now).await.unwrap_err(),
+            LocalError::Closed
+        );
     }
 }

@@ -7,6 +7,7 @@ use grpc::messages::{
     ForwardMessageToDeadLetterQueueRequest, Resource, Status,
 };
 
+use super::ack_batch::AckBatcher;
 use super::caller::Caller;
 use super::receipt::{Consumer, check_invisible_time};
 use super::{names, status};
@@ -20,7 +21,11 @@ const LETTER_RETRY_MS: i64 = 10_000;
 ///
 /// # Errors
 /// Fails if a name is invalid or there are too many entries.
-pub async fn ack(caller: &Caller, request: AckMessageRequest) -> Result<AckMessageResponse, Status> {
+pub async fn ack(
+    caller: &Caller,
+    batcher: &AckBatcher,
+    request: AckMessageRequest,
+) -> Result<AckMessageResponse, Status> {
     let consumer = consumer(caller, request.group.as_ref(), request.topic.as_ref())?;
     let count = request.entries.len();
     if count > ENTRIES_MAX {
@@ -30,12 +35,10 @@ pub async fn ack(caller: &Caller, request: AckMessageRequest) -> Result<AckMessa
         ));
     }
     let started =
-        request.entries.into_iter().map(|AckMessageEntry { message_id, receipt_handle, .. }| {
-            let acked = consumer.parse(&receipt_handle).map(|receipt| consumer.ack(&receipt));
-            async {
-                let status = async { acked?.await }.await.err().unwrap_or_else(Status::ok);
-                AckMessageResultEntry { message_id, receipt_handle, status: Some(status) }
-            }
+        request.entries.into_iter().map(|AckMessageEntry { message_id, receipt_handle, .. }| async {
+            let acked = async { batcher.ack(&consumer, &consumer.parse(&receipt_handle)?).await };
+            let status = acked.await.err().unwrap_or_else(Status::ok);
+            AckMessageResultEntry { message_id, receipt_handle, status: Some(status) }
         });
     let entries: Vec<_> = join_all(started).await;
     let status = status::combined(entries.iter().filter_map(|entry| entry.status.as_ref()));

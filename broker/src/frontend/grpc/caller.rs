@@ -12,7 +12,7 @@ use grpc::messages::{Code, Status};
 use platform::watch;
 use protocol::signature::{ACCESS_KEY, Credentials};
 use protocol::{Command, ResponseCode};
-use remoting::{CallError, LocalConnection, Reply};
+use remoting::{CallError, Handover, LocalConnection, Reply};
 
 use super::sdk::Sdk;
 use super::status;
@@ -82,13 +82,21 @@ impl Caller {
     ///
     /// # Errors
     /// Fails if there is no reply.
-    pub fn call(&self, mut request: Command) -> impl Future<Output = Result<Reply, Status>> + use<> {
+    pub fn call(&self, request: Command) -> impl Future<Output = Result<Reply, Status>> + use<> {
+        self.start(request, Handover::Now)
+    }
+
+    fn start(
+        &self,
+        mut request: Command,
+        handover: Handover,
+    ) -> impl Future<Output = Result<Reply, Status>> + use<> {
         request.language = self.metadata.language;
         // The leader checks this user's access to the stored messages that a request names.
         if let Some(signature) = &self.metadata.signature {
             request.ext.insert(ACCESS_KEY, signature.user());
         }
-        let reply = self.connection.call(request, self.metadata.clone());
+        let reply = self.connection.call(request, self.metadata.clone(), handover);
         async { reply.await.map_err(status::of_local_error) }
     }
 
@@ -97,15 +105,16 @@ impl Caller {
     /// # Errors
     /// Fails unless the reply is a success.
     pub fn request(&self, request: Command) -> impl Future<Output = Result<Command, Status>> + use<> {
-        let reply = self.call(request);
-        async {
-            let response = reply.await?.head;
-            if response.code == ResponseCode::SUCCESS {
-                Ok(response)
-            } else {
-                Err(status::of_response(&response))
-            }
-        }
+        expect_success(self.call(request))
+    }
+
+    /// Like [`request`](Self::request), but starts together with those of the other calls that the connection's task is
+    /// polling. No other task may use it.
+    pub fn request_with_others(
+        &self,
+        request: Command,
+    ) -> impl Future<Output = Result<Command, Status>> + use<> {
+        expect_success(self.start(request, Handover::AtFlush))
     }
 
     /// Sends `request` to a node of another broker group, as the caller's user. It must have been authorized here.
@@ -137,4 +146,9 @@ impl Caller {
     pub fn user(&self) -> Option<String> {
         authenticate_call(&self.node, &self.metadata).ok().map(|user| user.name.clone())
     }
+}
+
+async fn expect_success(reply: impl Future<Output = Result<Reply, Status>>) -> Result<Command, Status> {
+    let response = reply.await?.head;
+    if response.code == ResponseCode::SUCCESS { Ok(response) } else { Err(status::of_response(&response)) }
 }

@@ -22,6 +22,7 @@ use platform::watch;
 use remoting::LocalConnection;
 use settings::Standing;
 
+use super::ack_batch::AckBatcher;
 use super::caller::Caller;
 use super::departures::Departures;
 use super::members::{Members, Streamless};
@@ -39,6 +40,7 @@ pub struct Channel {
     connection: Arc<LocalConnection>,
     members: Arc<Members>,
     renewals: Renewals,
+    acks: AckBatcher,
     leaving: watch::Sender<bool>,
     /// Whether the connection has a client that tries the other nodes' addresses, and stays with the one it finds.
     can_move: AtomicBool,
@@ -67,6 +69,7 @@ impl Channel {
             members: Arc::new(Members::new(Arc::clone(pipeline), Arc::clone(streamless), link.clone())),
             link,
             renewals: Renewals::new(Arc::clone(departures)),
+            acks: AckBatcher::default(),
             leaving: watch::channel(false).0,
             can_move: AtomicBool::new(false),
             long_calls: Arc::default(),
@@ -235,7 +238,7 @@ impl Messaging for Channel {
     fn ack(self: Arc<Self>, metadata: Metadata, request: AckMessageRequest) -> Outcome<AckMessageResponse> {
         Box::pin(async move {
             let caller = self.caller(metadata, request.topic.iter().chain(&request.group))?;
-            ack::ack(&caller, request).await
+            ack::ack(&caller, &self.acks, request).await
         })
     }
 
@@ -283,6 +286,11 @@ impl Messaging for Channel {
             }
             Err(status) => telemetry::refuse(status),
         }
+    }
+
+    fn flush(&self) {
+        self.connection.flush();
+        self.acks.flush();
     }
 
     fn on_close(&self) {

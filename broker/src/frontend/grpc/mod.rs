@@ -12,12 +12,13 @@
 //! | `names.rs`, `namespace.rs` | checking what a call names |
 //! | `route/` | routes, assignments, and sharing subscriptions with other broker groups |
 //! | `send.rs`, `outgoing.rs`, `transaction.rs` | producers' calls |
-//! | `receive.rs`, `parking.rs`, `delivered.rs`, `ack.rs`, `renewal.rs`, `departures.rs` | consumers' calls |
+//! | `receive.rs`, `parking.rs`, `delivered.rs`, `ack.rs`, `ack_batch.rs`, `renewal.rs`, `departures.rs` | consumers' calls |
 //! | `lite_subscriptions.rs`, `lite_receive.rs` | lite topics |
 //! | `telemetry.rs`, `members.rs`, `settings.rs`, `commands.rs` | registration, settings and the broker's commands |
 
 mod acceptor;
 mod ack;
+mod ack_batch;
 mod arrival;
 mod backoff;
 pub mod bind;

@@ -56,8 +56,12 @@ struct TranslatedRequests(RemotingService);
 
 impl Handler for TranslatedRequests {
     fn on_request(&self, connection: &Arc<Connection>, request: Command, responder: Responder) {
+        self.on_requests(connection, vec![(request, responder)]);
+    }
+
+    fn on_requests(&self, connection: &Arc<Connection>, requests: Vec<(Command, Responder)>) {
         if !self.0.close_if_stale(connection) {
-            dispatch(&self.0.router, connection, [(request, responder)], self);
+            dispatch(&self.0.router, connection, requests, self);
         }
     }
 

@@ -202,13 +202,17 @@ impl Consumer {
                 code::SUCCESS => Ok(response),
                 // Push consumers retry after every other status, without a limit.
                 code::NO_MESSAGE | code::TOPIC_NOT_EXIST | code::MESSAGE_ILLEGAL => {
-                    let text = format!("INVALID_RECEIPT_HANDLE: {}", response.remark.unwrap_or_default());
-                    Err(Status::new(Code::InvalidReceiptHandle, text))
+                    Err(lease_ended(&response.remark.unwrap_or_default()))
                 }
                 _ => Err(status::of_response(&response)),
             }
         }
     }
+}
+
+/// The status for a request about a lease that no retry can make succeed.
+pub fn lease_ended(reason: &str) -> Status {
+    Status::new(Code::InvalidReceiptHandle, format!("INVALID_RECEIPT_HANDLE: {reason}"))
 }
 
 /// Checks an invisible time.

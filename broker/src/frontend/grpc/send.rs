@@ -59,7 +59,7 @@ pub async fn send(
         Ok::<_, Status>(())
     };
     order_topic().await?;
-    let response = caller.request(command).await.map_err(|status| known_to(caller, status))?;
+    let response = caller.request_with_others(command).await.map_err(|status| known_to(caller, status))?;
     // If the topic was deleted in between, the send has created it again.
     order_topic().await?;
     if first.kind == MessageType::Transaction {

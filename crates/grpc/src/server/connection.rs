@@ -118,13 +118,13 @@ async fn run(
     let output = Output::new(socket.writer);
     let socket = tokio::io::join(Input::new(socket.reader, Arc::clone(&activity)), output.clone());
     let calls = Calls::new(
-        messaging,
+        Arc::clone(&messaging),
         Arc::clone(&shared.limits),
         Arc::clone(&shared.stranger_limits),
         Arc::clone(&activity),
     );
     let service = service_fn(move |request| Arc::clone(&calls).respond(request).map(Ok::<_, Infallible>));
-    let mut work = Work { started: Started::default(), calls: FuturesUnordered::new(), output };
+    let mut work = Work { started: Started::default(), calls: FuturesUnordered::new(), messaging, output };
     let mut http2 = pin!(builder(work.started.clone()).serve_connection(TokioIo::new(socket), service));
 
     let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
@@ -194,6 +194,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Started
 struct Work {
     started: Started,
     calls: FuturesUnordered<BoxFuture<'static, ()>>,
+    messaging: Arc<dyn Messaging>,
     output: Output,
 }
 
@@ -206,6 +207,7 @@ impl Work {
     ) -> Poll<Result<(), CloseError>> {
         loop {
             while let Poll::Ready(Some(())) = self.calls.poll_next_unpin(task) {}
+            self.messaging.flush();
             if let Poll::Ready(outcome) = http2.as_mut().poll(task) {
                 // A call that was never polled refers to this list, which would keep both alive.
                 self.started.0.lock().clear();

@@ -13,6 +13,8 @@ use tokio::io::AsyncWrite;
 
 /// A buffer of this size is written out before it takes more.
 const BUFFER_BYTES: usize = 64 << 10;
+/// Room for a few dozen unary responses.
+const FIRST_BUFFER_BYTES: usize = 4 << 10;
 
 /// The write half of a connection. One clone is the library's, and the other one writes out the buffer.
 #[derive(Clone)]
@@ -58,6 +60,9 @@ impl AsyncWrite for Output {
         let mut output = self.0.lock();
         if output.buffer.len() >= BUFFER_BYTES {
             ready!(output.poll_drain(task))?;
+        }
+        if output.buffer.capacity() == 0 {
+            output.buffer.reserve(FIRST_BUFFER_BYTES);
         }
         let count = bytes.len().min(BUFFER_BYTES);
         output.buffer.extend_from_slice(&bytes[..count]);

@@ -128,8 +128,15 @@ impl Reader {
 
     async fn admit(&mut self) -> Result<Admitted, RequestError> {
         let mut memory = Vec::new();
-        let mut prefix = self.take(PREFIX_BYTES, &mut memory).await?;
-        let (is_compressed, length) = (prefix.get_u8() != 0, prefix.get_u32() as usize);
+        let mut prefix = [0; PREFIX_BYTES];
+        for byte in &mut prefix {
+            if self.chunk.is_empty() && !self.fill_in_time().await? {
+                return Err(RequestError::Incomplete);
+            }
+            *byte = self.chunk.get_u8();
+        }
+        let [flag, length @ ..] = prefix;
+        let (is_compressed, length) = (flag != 0, u32::from_be_bytes(length) as usize);
         match self.kind {
             _ if is_compressed => return Err(RequestError::Compressed),
             Kind::Send if length > SEND_BYTES_MAX => return Err(RequestError::SendTooLarge(length)),

@@ -353,6 +353,8 @@ super::table::codes! {
     /// To the broker. A Trireme extension.
     UPDATE_USER_ATTRIBUTES = 7151,
     /// To the broker. A Trireme extension.
+    ACK_LEASES = 7152,
+    /// To the broker. A Trireme extension.
     RELAY_HTTP_GET = 7160,
     /// To the name server. A Trireme extension.
     RETIRE_BROKER_GROUP = 7161,

@@ -151,16 +151,16 @@ impl SendRequest {
         ext.insert(names.producer_group, &self.producer_group);
         ext.insert(names.topic, &self.topic);
         ext.insert(names.default_topic, &self.default_topic);
-        ext.insert_display(names.default_topic_queue_nums, self.default_topic_queue_nums);
-        ext.insert_display(names.queue_id, self.queue_id);
-        ext.insert_display(names.sys_flag, self.sys_flag);
-        ext.insert_display(names.born_timestamp, self.born_timestamp_ms);
-        ext.insert_display(names.flag, self.flag);
+        ext.insert_number(names.default_topic_queue_nums, self.default_topic_queue_nums);
+        ext.insert_number(names.queue_id, self.queue_id);
+        ext.insert_number(names.sys_flag, self.sys_flag);
+        ext.insert_number(names.born_timestamp, self.born_timestamp_ms);
+        ext.insert_number(names.flag, self.flag);
         ext.insert(names.properties, &self.properties);
-        ext.insert_display(names.reconsume_times, self.reconsume_times);
+        ext.insert_number(names.reconsume_times, self.reconsume_times);
         ext.insert(names.unit_mode, bool_text(self.unit_mode));
         if let Some(max_reconsume_times) = self.max_reconsume_times {
-            ext.insert_display(names.max_reconsume_times, max_reconsume_times);
+            ext.insert_number(names.max_reconsume_times, max_reconsume_times);
         }
         ext.insert(names.batch, bool_text(self.batch));
     }

@@ -7,6 +7,7 @@
 //! consumers at once.
 
 pub mod ack;
+pub mod ack_leases;
 pub mod check;
 pub(crate) mod claims;
 mod dead_letter;

@@ -50,6 +50,9 @@ pub const FILTERED_AT_FIELD: &str = "filteredAt";
 pub const FILTER_OUTDATED_FIELD: &str = "filterOutdated";
 /// The optional field of `DEAD_LETTER_POPPED` that says how many times the message was attempted.
 pub const ATTEMPTS_FIELD: &str = "attempts";
+/// Why a message cannot be acknowledged.
+pub const LEASE_ENDED: &str =
+    "the consumer no longer holds this message: its invisible time has expired, or it has a newer handle";
 
 fn deadline(node: &Node, origin: &Origin, poll_ms: i64) -> Duration {
     let max_wait = if matches!(origin, Origin::Peer(_)) { FORWARDED_POLL_MAX } else { POLL_MAX };
@@ -224,9 +227,7 @@ fn ack_response(request: &Command, states: &[AckResult]) -> Command {
 
 /// The response to a consumer whose lease has expired or whose handle is out of date.
 fn lease_ended_response(request: &Command) -> Command {
-    let remark =
-        "the consumer no longer holds this message: its invisible time has expired, or it has a newer handle";
-    error_response(request, code::NO_MESSAGE, remark)
+    error_response(request, code::NO_MESSAGE, LEASE_ENDED)
 }
 
 /// Checks that the queue exists, or that it still has leases.

@@ -74,7 +74,12 @@ async fn permissions_apply_to_receives_and_to_their_receipts() {
     }
     let other = anonymous.with_user("app", "pw");
     assert_empty(&other, simple("app"), LEASE_MS + 500).await;
-    assert_ack(&other, "app", &messages[..1], Code::Ok).await;
+    // These share a connection and a client id, and arrive together.
+    let impostor = other.clone().with_user("app", "x");
+    tokio::join!(
+        assert_ack(&other, "app", &messages[..1], Code::Ok),
+        assert_ack(&impostor, "app", &messages[1..], Code::Unauthorized),
+    );
     drop((app, stream));
     assert_eq!(deliveries(&collect(&other, &simple("app"), 1).await), [("abandoned", 2)]);
     stage.group.cluster.finish().await.unwrap();

@@ -19,6 +19,7 @@ async fn leases_end_as_their_consumers_decide() {
     let stage = Stage::start(ClusterOptions::new("grpc-leases")).await;
     tokio::join!(
         each_acknowledgement_has_a_result(&stage),
+        concurrent_acknowledgements_keep_their_own_results(&stage),
         only_a_current_lease_makes_a_dead_letter(&stage),
         retries_end_in_the_dead_letter_topic(&stage),
         a_failed_fifo_batch_is_retried_one_by_one(&stage),
@@ -55,6 +56,27 @@ async fn each_acknowledgement_has_a_result(stage: &Stage) {
     assert_ack(&client, "another_group", std::slice::from_ref(&changed), invalid).await;
     assert_ack(&client, "acks", &[changed], Code::Ok).await;
     assert_ack(&client, "acks", &vec![messages.remove(0); 1_025], Code::BadRequest).await;
+}
+
+/// More calls than one request takes, for two groups, with stale handles and a retry among them.
+async fn concurrent_acknowledgements_keep_their_own_results(stage: &Stage) {
+    let (name, count) = ("merged", 150);
+    let client = stage.prepare(name, &[]).await;
+    let sent = join_all((0..count).map(|_| client.send([message(name, "a")]))).await;
+    let mut offsets: Vec<_> = sent.iter().map(|response| response.entries[0].offset).collect();
+    offsets.sort_unstable();
+    assert_eq!(offsets, (0..count as i64).collect::<Vec<_>>());
+
+    let mut messages = collect(&client, &simple(name), count).await;
+    assert_code(Some(&change(&client, name, &messages[70], 0).await.0), Code::Ok);
+    messages.extend(collect(&client, &simple(name), 1).await);
+    let group_of = |position| if position == 140 { "another_group" } else { name };
+    let acks = messages.chunks(1).enumerate().map(|(position, one)| client.ack(group_of(position), one));
+    let results = join_all(acks).await.into_iter().map(|response| response.status.unwrap().code());
+    let failed: Vec<_> = results.enumerate().filter(|(_, code)| *code != Code::Ok).collect();
+    assert_eq!(failed, [(70, Code::InvalidReceiptHandle), (140, Code::InvalidReceiptHandle)]);
+    let is_held = async |position: usize| change(&client, name, &messages[position], 60_000).await.0.is_ok();
+    assert_eq!([is_held(139).await, is_held(140).await, is_held(count).await], [false, true, false]);
 }
 
 async fn only_a_current_lease_makes_a_dead_letter(stage: &Stage) {
