@@ -8,9 +8,9 @@ use protocol::command::dead_letter::{DELIVERY_PROPERTIES, original_topic};
 use protocol::command::lite;
 use protocol::message::properties;
 use protocol::names;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use crate::message::Message;
 use crate::received::ReceivedMessage;
@@ -103,44 +103,68 @@ enum Keys {
     List(Vec<String>),
 }
 
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct WrittenLine<'a> {
+    msg_id: String,
+    offset_msg_id: String,
+    topic: &'a str,
+    broker_name: &'a str,
+    queue_id: i32,
+    queue_offset: i64,
+    born_timestamp_ms: i64,
+    store_timestamp_ms: i64,
+    reconsume_times: i32,
+    tags: Option<&'a str>,
+    keys: Option<&'a str>,
+    flag: i32,
+    properties: BTreeMap<&'a str, &'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    original_topic: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body_error: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body_base64: Option<String>,
+}
+
 impl ReceivedMessage {
     /// The message as one line of JSON, without a newline. A body that is not text is in `bodyBase64`.
     pub fn to_json_line(&self) -> String {
-        let mut others = self.properties.clone();
-        let (tags, keys) = (others.remove(properties::TAGS), others.remove(properties::KEYS));
-        let mut line = json!({
-            "msgId": self.msg_id(),
-            "offsetMsgId": self.offset_msg_id(),
-            "topic": self.queue.topic,
-            "brokerName": self.queue.broker_name,
-            "queueId": self.queue.queue_id,
-            "queueOffset": self.queue_offset,
-            "bornTimestampMs": self.born_timestamp_ms,
-            "storeTimestampMs": self.store_timestamp_ms,
-            "reconsumeTimes": self.reconsume_times,
-            "tags": tags,
-            "keys": keys,
-            "flag": self.flag,
-            "properties": others,
-        });
+        let mut others: BTreeMap<_, _> =
+            self.properties.iter().map(|(name, value)| (&**name, &**value)).collect();
         let is_copy =
             [names::DLQ_PREFIX, names::RETRY_PREFIX].iter().any(|p| self.queue.topic.starts_with(p));
-        if let Some(topic) = self.property(properties::RETRY_TOPIC).filter(|_| is_copy) {
-            line["originalTopic"] = original_topic(topic).into();
-        }
-        if let Some(error) = &self.body_error {
-            line["bodyError"] = error.as_str().into();
-        }
-        match std::str::from_utf8(&self.body) {
-            Ok(text) if is_text(text) => line["body"] = text.into(),
-            _ => line["bodyBase64"] = BASE64.encode(&self.body).into(),
-        }
-        line.to_string()
+        let body = std::str::from_utf8(&self.body).ok().filter(|text| is_text(text));
+        let line = WrittenLine {
+            msg_id: self.msg_id(),
+            offset_msg_id: self.offset_msg_id(),
+            topic: &self.queue.topic,
+            broker_name: &self.queue.broker_name,
+            queue_id: self.queue.queue_id,
+            queue_offset: self.queue_offset,
+            born_timestamp_ms: self.born_timestamp_ms,
+            store_timestamp_ms: self.store_timestamp_ms,
+            reconsume_times: self.reconsume_times,
+            tags: others.remove(properties::TAGS),
+            keys: others.remove(properties::KEYS),
+            flag: self.flag,
+            properties: others,
+            original_topic: self.property(properties::RETRY_TOPIC).filter(|_| is_copy).map(original_topic),
+            body_error: self.body_error.as_deref(),
+            body,
+            body_base64: body.is_none().then(|| BASE64.encode(&self.body)),
+        };
+        serde_json::to_string(&line).unwrap_or_default()
     }
 }
 
 /// Whether valid UTF-8 is meant as text. Escaping control characters would make a line up to six times as long.
 fn is_text(body: &str) -> bool {
+    if body.bytes().fold(u8::MAX, u8::min) >= b' ' {
+        return true; // this scan is vectorized
+    }
     let escapes = body.bytes().filter(|byte| *byte < b' ' && !byte.is_ascii_whitespace()).count();
     !body.contains('\0') && escapes <= body.len() / 8
 }

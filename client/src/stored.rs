@@ -29,11 +29,7 @@ impl StoredMessage {
 
     /// The message as a consumer receives it.
     pub fn to_received(&self) -> ReceivedMessage {
-        let (body, body_error) = match self.body() {
-            Ok(body) => (body, None),
-            Err(error) => (self.stored_body.clone(), Some(error.to_string())),
-        };
-        ReceivedMessage { body, body_error, ..self.head.clone() }
+        self.clone().into()
     }
 
     /// For a retry or a dead letter, the topic that the message was first sent to.
@@ -52,5 +48,15 @@ impl StoredMessage {
             Ok(Self { head: ReceivedMessage { sys_flag, stored_bytes, ..head }, stored_body })
         };
         message::walk(units).map(decode).collect()
+    }
+}
+
+impl From<StoredMessage> for ReceivedMessage {
+    fn from(stored: StoredMessage) -> Self {
+        let (body, body_error) = match stored.body() {
+            Ok(body) => (body, None),
+            Err(error) => (stored.stored_body, Some(error.to_string())),
+        };
+        Self { body, body_error, ..stored.head }
     }
 }

@@ -161,11 +161,6 @@ impl Context {
         check_output(terminal::print_line(text))
     }
 
-    /// Like [`Self::print_line`], for data that may not be text.
-    pub(crate) fn print_bytes(bytes: &[u8]) -> anyhow::Result<()> {
-        check_output(terminal::print_bytes(bytes))
-    }
-
     /// Prints one of several items. Text items are separated by a blank line; JSON items take one line each.
     pub(crate) fn print_item(&self, item: &Report) -> anyhow::Result<()> {
         self.print(item)?;
@@ -240,7 +235,8 @@ impl Context {
     }
 }
 
-fn check_output(written: std::io::Result<()>) -> anyhow::Result<()> {
+/// Turns a closed pipe into [`OutputClosed`].
+pub(crate) fn check_output(written: std::io::Result<()>) -> anyhow::Result<()> {
     match written {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(OutputClosed.into()),
         other => Ok(other?),

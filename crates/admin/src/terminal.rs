@@ -1,8 +1,9 @@
 //! Standard output and standard error. Clients control much of what the commands print (ids, tags, bodies),
 //! so control characters are escaped on a terminal. Pipes and files get the text unchanged.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 use std::os::fd::AsFd as _;
 
 use tokio::io::Interest;
@@ -15,14 +16,36 @@ pub(crate) fn print_line(text: &str) -> io::Result<()> {
     write_line(io::stdout().lock(), text)
 }
 
-/// Writes bytes and a newline to standard output. A terminal gets them as text.
-pub(crate) fn print_bytes(bytes: &[u8]) -> io::Result<()> {
-    let mut stream = io::stdout().lock();
-    if stream.is_terminal() {
-        return write_line(stream, &String::from_utf8_lossy(bytes));
+/// Standard output, for many lines in a row. They may wait until a flush.
+pub(crate) struct BufferedLines<W: Write = Stdout> {
+    output: BufWriter<W>,
+    is_terminal: bool,
+}
+
+impl BufferedLines {
+    pub(crate) fn new() -> Self {
+        Self { output: BufWriter::new(io::stdout()), is_terminal: io::stdout().is_terminal() }
     }
-    stream.write_all(bytes)?;
-    stream.write_all(b"\n")
+}
+
+impl<W: Write> BufferedLines<W> {
+    /// Writes bytes and a newline. A terminal gets them as text.
+    pub(crate) fn print(&mut self, bytes: &[u8]) -> io::Result<()> {
+        /// Linux writes up to this much to a pipe atomically, so a signal leaves no partial line there.
+        const PIPE_BUF: usize = 4_096;
+        if self.output.buffer().len() + bytes.len() >= PIPE_BUF {
+            self.flush()?;
+        }
+        if self.is_terminal {
+            return writeln!(self.output, "{}", escape(&String::from_utf8_lossy(bytes)));
+        }
+        self.output.write_all(bytes)?;
+        self.output.write_all(b"\n")
+    }
+
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
+        self.output.flush()
+    }
 }
 
 /// Waits until standard output is a pipe without a reader, which otherwise only the next write would reveal.
@@ -53,7 +76,11 @@ fn write_line(mut stream: impl Write + IsTerminal, text: &str) -> io::Result<()>
 
 /// Replaces characters that a terminal would interpret with JSON escapes, which keeps `--json` output valid.
 /// Newlines and tabs are preserved.
-fn escape(text: &str) -> String {
+fn escape(text: &str) -> Cow<'_, str> {
+    // Without an early exit, this scan is vectorized.
+    if text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {
+        return text.into();
+    }
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         let is_bidi_control = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
@@ -63,12 +90,25 @@ fn escape(text: &str) -> String {
             escaped.push(character);
         }
     }
-    escaped
+    escaped.into()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn buffered_lines_are_written_whole_and_in_atomic_chunks() {
+        let (mut lines, mut written) =
+            (BufferedLines { output: BufWriter::new(Vec::new()), is_terminal: false }, 0);
+        for length in (0..4_096).step_by(13) {
+            lines.print(&vec![b'a'; length]).unwrap();
+            let chunk = &lines.output.get_ref()[written..];
+            assert!(chunk.len() <= 4_096 && chunk.last().is_none_or(|last| *last == b'\n'));
+            written += chunk.len();
+        }
+        assert!(written > 0);
+    }
 
     #[test]
     fn control_characters_are_escaped_and_text_is_kept() {

@@ -237,6 +237,10 @@ impl Produce {
         let mut lines = Vec::new();
         for (line, result) in results {
             let (count, text, value) = match result {
+                LineResult::Sent { .. } if self.quiet => {
+                    tally.sent += 1;
+                    continue;
+                }
                 LineResult::Sent { msg_id, queue, queue_offset } => {
                     // A delayed message gets its offset when it is delivered.
                     let offset = Some(queue_offset).filter(|_| self.delay.is_none());
@@ -254,13 +258,11 @@ impl Produce {
                 }
             };
             *count += 1;
-            if !(self.quiet && matches!(result, LineResult::Sent { .. })) {
-                lines.push(if context.is_json() {
-                    value.to_string()
-                } else {
-                    terminal::one_line(&format!("{line}  {text}"))
-                });
-            }
+            lines.push(if context.is_json() {
+                value.to_string()
+            } else {
+                terminal::one_line(&format!("{line}  {text}"))
+            });
         }
         if lines.is_empty() { Ok(()) } else { Context::print_line(&lines.join("\n")) }
     }

@@ -3,15 +3,19 @@
 mod follow;
 mod start;
 
+use std::io;
+
 use client::{PullConsumer, ReceivedMessage, Selector};
+use futures_util::FutureExt as _;
 
 use self::follow::{Event, Follower};
 use self::start::{Position, Start};
 use super::scan;
 use crate::charset::Charset;
 use crate::command::AdminCommand;
-use crate::context::{Context, OutputClosed};
+use crate::context::{Context, OutputClosed, check_output};
 use crate::report::Report;
+use crate::terminal::BufferedLines;
 use crate::usage::UsageError;
 use crate::{partial, terminal, time};
 
@@ -103,17 +107,25 @@ impl Tail {
         }
         let mut follower =
             Follower::new(consumer, &self.topic, selector, ranges, self.to_end, new_queues_from_ms);
-        let mut printed = 0;
+        let (mut printed, mut lines) = (0, BufferedLines::new());
         while self.count != Some(printed) {
-            match follower.next().await? {
+            let event = match follower.next().now_or_never() {
+                Some(event) => event?,
+                None => {
+                    check_output(lines.flush())?;
+                    follower.next().await?
+                }
+            };
+            match event {
                 Some(Event::Message(message)) => {
-                    self.print(context, &message.to_received())?;
+                    check_output(self.print(context, &mut lines, &(*message).into()))?;
                     printed += 1;
                 }
-                Some(Event::Notice(text)) => terminal::print_error(&format!("tail: {text}")),
+                Some(Event::Notice(text)) => check_output(print_notice(&mut lines, &text))?,
                 None => break,
             }
         }
+        check_output(lines.flush())?;
         anyhow::ensure!(
             !(is_partial && self.to_end),
             "the output lacks the messages of a missing broker group"
@@ -121,21 +133,30 @@ impl Tail {
         Ok(())
     }
 
-    fn print(&self, context: &Context, message: &ReceivedMessage) -> anyhow::Result<()> {
+    fn print(
+        &self,
+        context: &Context,
+        lines: &mut BufferedLines,
+        message: &ReceivedMessage,
+    ) -> io::Result<()> {
         if let Some(error) = &message.body_error {
-            terminal::print_error(&format!(
-                "tail: printing the stored bytes of {}: {error}",
-                message.msg_id()
-            ));
+            print_notice(lines, &format!("printing the stored bytes of {}: {error}", message.msg_id()))?;
         }
         if context.is_json() {
-            Context::print_line(&message.to_json_line())
+            lines.print(message.to_json_line().as_bytes())
         } else if self.raw {
-            Context::print_bytes(&message.body)
+            lines.print(&message.body)
         } else {
-            Context::print_line(&describe(message, self.properties))
+            lines.print(describe(message, self.properties).as_bytes())
         }
     }
+}
+
+/// Writes to standard error, after the lines that precede it.
+fn print_notice(lines: &mut BufferedLines, text: &str) -> io::Result<()> {
+    lines.flush()?;
+    terminal::print_error(&format!("tail: {text}"));
+    Ok(())
 }
 
 /// One line of text: the store time, place, id, tag, keys and body. Line breaks are escaped, so that no body
