@@ -30,7 +30,8 @@ def generate(command: Sequence[object], load: Load, seconds: float, brokers: Seq
              warmup_s: float = WARMUP_S, **variables: str) -> Sample:
     """Runs the load, and measures the CPU time of the given processes after its warm-up."""
     options = {"connections": load.connections, "in-flight": load.in_flight, "size": BODY_BYTES, "warmup": warmup_s, "duration": seconds,
-               "rate": load.rate, "readers": min(load.groups, 1), "groups": load.groups, "ack": load.ack, "backlog": load.ack and BACKLOG}
+               "rate": load.rate, "readers": min(load.groups, 1), "groups": load.groups, "ack": load.ack, "backlog": load.ack and BACKLOG,
+               "batch": load.batch}
     # Otherwise this run would pay for earlier writes and deletions.
     os.sync()
     with child([*command, *(f"--{name}={value}" for name, value in options.items() if value)], **variables) as process:

@@ -17,6 +17,7 @@ class System(enum.StrEnum):
     TRIREME = "Trireme"
     OLD = "old build"
     BASELINE = "Baseline"
+    GRPC_BASELINE = "Baseline without a broker"
     NATS = "NATS JetStream"
     ROCKETMQ = "RocketMQ"
 
@@ -55,6 +56,8 @@ class Load:
     route: Route = Route.LEADER
     # The `--ack` mode of the consumers, if they acknowledge.
     ack: str = ""
+    # The messages in each send, if it is a batch.
+    batch: int = 0
     # Multiplies `--seconds`, for loads with few events.
     length: int = 1
 
@@ -82,6 +85,7 @@ class Case:
         details = {
             f"{load.groups} consumer group{'s' if load.groups > 1 else ''}": load.groups > 0 and not load.ack,
             "FIFO" if load.ack == "fifo" else load.ack: bool(load.ack),
+            f"batches of {load.batch}": load.batch > 0,
             load.route: load.route is not Route.LEADER,
             "TLS between nodes": setup.has_peer_tls,
             f"{setup.delay_ms} ms each way": setup.delay_ms > 0,

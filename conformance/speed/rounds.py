@@ -9,6 +9,7 @@ from typing import TypeVar
 from .binaries import Builds
 from .generator import generate
 from .group import TriremeGroup
+from .grpc_floor import measure_grpc_floor
 from .model import BenchmarkError, Case, Load, Sample, Setup, System
 from .nats import NatsCluster
 from .processes import Servers
@@ -53,6 +54,8 @@ class Rounds(contextlib.ExitStack):
         with Servers(self.directory) as servers:
             if setup.system is System.BASELINE:
                 yield servers, functools.partial(generate, [self.builds.current, "bench", "floor", "--json", "--dir", servers.directory])
+            elif setup.system is System.GRPC_BASELINE:
+                yield servers, functools.partial(measure_grpc_floor, servers, self.builds)
             elif setup.system is System.NATS:
                 yield servers, NatsCluster(servers).measure
             else:

@@ -29,6 +29,9 @@ PIPELINES = [Load(8, 32, rate=rate, groups=1, ack=ack) for rate in (0, STEADY.ra
 PIPELINE = [case for load in PIPELINES for case in (
     Case(load), via(Route.PROXY, load), *([via(Route.GRPC, load), Case(load, Setup(System.NATS))] if load.ack == "pop" else []),
     *([] if load.rate else [Case(load, Setup(System.ROCKETMQ))]))]
+POP = Load(8, 32, groups=1, ack="pop")
+GRPC = [via(Route.GRPC, POP), Case(via(Route.GRPC, POP).load, Setup(System.GRPC_BASELINE)), Case(POP), Case(POP, Setup(System.NATS))]
+BATCHES = [Case(Load(8, 1, batch=batch)) for batch in (32, 256)]
 
 
 def throughput(results: Results) -> str:
@@ -84,6 +87,18 @@ def pipeline(results: Results) -> str:
     return "\n\n".join(tables)
 
 
+def grpc(results: Results) -> str:
+    nats = GRPC[-1]
+    rows = [[case.setup.system, "gRPC" if case.load.route is Route.GRPC else "its own" if case == nats else "remoting",
+             median(results, case, "reads_per_s"), ratio(results, case, nats, "reads_per_s"),
+             median(results, case, "cpu_us"), ratio(results, case, nats, "cpu_us")] for case in GRPC]
+    return table(["System", "Protocol", "Acknowledged/s", "Rate / NATS", METRICS["cpu_us"], "CPU / NATS"], rows, labels=2)
+
+
+def batches(results: Results) -> str:
+    return median_table(results, BATCHES, ("sends_per_s", "sends_p50_ms", "cpu_us"))
+
+
 def compared_metrics(load: Load) -> Sequence[str]:
     if not load.connections:
         return "cpu_percent", "switches_per_s"
@@ -113,6 +128,8 @@ class Section:
 SECTIONS = {
     "throughput": Section(THROUGHPUT, throughput, "Send rate and p50. NATS has three replicas and `sync_interval: always`.", needs_go=True),
     "pipeline": Section(PIPELINE, pipeline, "Latency runs from the send to the confirmed acknowledgment.", needs_go=True),
+    "grpc": Section(GRPC, grpc, "The pop pipeline, with a call for each send and each acknowledgment.", needs_go=True),
+    "batches": Section(BATCHES, batches, "Each connection has one batch in flight."),
     "cost": Section(COST, cost, "Totals of the three broker processes. At 1 × 1, each message is a log entry of its own."),
     "latency": Section(LATENCY, latency, "Producers and consumers connect to the leader, unless a row says otherwise."),
     "overhead": Section(OVERHEAD, overhead, "Relative to plaintext remoting to the leader. gRPC, also in plaintext, has a different "

@@ -56,6 +56,9 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Measure this machine's baseline: the same load, replicated to three logs without a broker
     Floor(FloorOptions),
+    /// Answer gRPC sends, receives and acknowledgments without a broker
+    #[command(hide = true)]
+    GrpcFloor { listen: std::net::SocketAddr },
 }
 
 /// The shape of the load.

@@ -9,6 +9,7 @@ mod ack;
 mod cli;
 mod cpu;
 mod floor;
+mod grpc_floor;
 mod read;
 mod report;
 mod request;
@@ -54,6 +55,10 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             print(&report, options.load.json);
             Ok(ExitCode::SUCCESS)
         }),
+        Some(Command::GrpcFloor { listen }) => {
+            let threads = std::thread::available_parallelism().map_or(1, usize::from);
+            runtime(threads).and_then(|runtime| runtime.block_on(grpc_floor::serve(*listen)))
+        }
         None => runtime(cli.options.load.threads).and_then(|runtime| {
             let report = runtime.block_on(measure(&cli.options))?;
             print(&report, cli.options.load.json);

@@ -65,7 +65,7 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     ("crates/admin", &["client", "platform", "protocol", "settings", "web"]),
     ("crates/console", &["admin", "client", "platform", "protocol", "web"]),
     ("crates/harness", &["platform", "protocol", "remoting", "requests", "tls", "web"]),
-    ("crates/bench", &["admin", "harness", "platform", "protocol"]),
+    ("crates/bench", &["admin", "grpc", "harness", "platform", "protocol", "remoting"]),
     ("jepsen", &["admin", "harness", "platform", "protocol"]),
     (
         "cluster-tests",
@@ -93,6 +93,20 @@ fn dependencies(manifest: &toml::Table) -> BTreeMap<String, toml::Value> {
     let tables = ["dependencies", "dev-dependencies", "build-dependencies"];
     let tables = tables.iter().filter_map(|table| manifest.get(*table)?.as_table());
     tables.flatten().map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+#[test]
+fn dist_optimizes_every_crate() {
+    let profiles = &manifest(".")["profile"];
+    let level = |profile: &str, name: &str| profiles[profile]["package"].get(name)?.get("opt-level");
+    let exceptions = profiles["release"]["package"].as_table().unwrap().keys();
+    let is_lowered = |name: &&String| {
+        level("dist", name)
+            .or(level("release", name))
+            .is_some_and(|level| *level != profiles["release"]["opt-level"])
+    };
+    let findings: Vec<_> = exceptions.filter(is_lowered).cloned().collect();
+    assert_none("`dist` must undo each lower level of `release`", &findings);
 }
 
 #[test]
